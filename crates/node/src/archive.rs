@@ -1,13 +1,15 @@
-//! The node's part of the archive: how far it is, whose turn it is, and which entries wait for it
-//! (`docs/decisions/0065`).
+//! Coordinates the archive, a continuous copy of the Raft log in the backup location that enables
+//! point-in-time recovery (`docs/decisions/0065`). This module tracks how much of the log is
+//! archived, decides which member uploads next, and retains unarchived entries in the log.
 //!
 //! ```text
-//!   log   | ... cut | archived ... | upkeep only | waits ....... | not applied |
-//!                                  ^ end         ^ settled   ^ ^ ^ marks
+//!   log   | ... compacted | archived ... | housekeeping only | pending ..... | not applied |
+//!                                        ^ end               ^ settled   ^ ^ ^ marks
 //! ```
 //!
-//! Members gossip all this, because an entry about the archive would have to be archived, too. It
-//! needs no agreement: committed entries are equal everywhere, so two members may store the same.
+//! Members gossip the archive's progress, because a log entry that recorded the progress would
+//! itself need archiving. No consensus is required: committed entries are identical on all members,
+//! so it is harmless if two members upload the same entries.
 
 mod coverage;
 mod marks;
@@ -20,7 +22,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Gap, Errand, Point};
+use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Errand, Gap, Point};
 use quorate_api::backup::{History, Restorable, Schedule, Success};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
@@ -38,118 +40,131 @@ use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
 use crate::shards::Table;
 
-/// The first cluster format whose members know the reports.
+/// The lowest cluster format in which all members understand archive reports.
 pub(crate) const FORMAT: u64 = 4;
-const TOLD_EVERY: Duration = Duration::from_secs(1);
-/// An attempt that does not move for so long no longer keeps the next member from trying.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// If an upload attempt makes no progress for this long, another member may start its own.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
-/// The least time by which an entry may be late. The next member takes over well within it.
+/// The minimum time by which an upload may exceed the archive interval before the archive is
+/// reported as overdue. This leaves enough time for another member to take over.
 const GRACE_MIN: Duration = Duration::from_secs(30);
-/// How long entries that no other member has are waited for, if a silent one may have them.
-const SILENT_AWAITED: Duration = Duration::from_secs(60);
+/// How long to wait for an unreachable member, which may have the only copy of unarchived entries,
+/// before accepting a gap in the archive.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
 struct Setting {
-    /// A hash of the place. Reports about another one say nothing about this one.
-    place: u64,
-    every: Duration,
+    /// A hash of the backup location. Reports that carry a different hash are ignored.
+    location: u64,
+    interval: Duration,
 }
 
-/// This member's last attempt, which has failed.
+/// This member's most recent upload attempt, if it failed.
 #[derive(Debug)]
-struct Failed {
+struct FailedAttempt {
     why: String,
     at: Mono,
-    in_a_row: u32,
+    consecutive: u32,
 }
 
-/// What is known about one place.
+/// The state of the archive in the current backup location. It is reset when the location changes.
 #[derive(Debug, Default)]
-struct Known {
+struct LocationState {
     progress: Progress,
     marks: Marks,
-    heard: BTreeMap<NodeId, (Mono, Report)>,
-    /// The end of the archive, as this member has last seen it in the destination itself.
-    seen_end: Option<u64>,
-    failed: Option<Failed>,
-    /// Since when a file is due, and nobody works on it.
+    /// The latest report from each other member, and when the report arrived.
+    reports: BTreeMap<NodeId, (Mono, Report)>,
+    /// The index of the last archived entry, as verified by this member's own listing or upload.
+    verified_end: Option<u64>,
+    failed: Option<FailedAttempt>,
+    /// Since when an upload has been due without any member working on it.
     due_since: Option<Mono>,
-    /// Since when no member that is heard has the next entry.
-    lost_since: Option<Mono>,
+    /// Since when the next entry to archive has been missing from the logs of all reporting
+    /// members.
+    missing_since: Option<Mono>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Archive {
     setting: Option<Setting>,
-    known: Known,
-    /// When the attempt that is under way has last moved.
-    moved_at: Option<Mono>,
-    /// Tells the task in [`upload`] to make an attempt.
-    turn: Rc<Notify>,
-    /// To whoever touches the destination, once that task runs.
+    state: LocationState,
+    /// When this member's current upload attempt last made progress. `None` between attempts.
+    last_progress_at: Option<Mono>,
+    /// Wakes the task in [`upload`] to start an upload attempt.
+    wakeup: Rc<Notify>,
+    /// Sends I/O requests to the task that accesses the backup location. `None` until this member's
+    /// upload task has started.
     pub(crate) errands: Option<mpsc::Sender<Errand>>,
-    /// The last report that was sent.
-    told: Option<(Mono, Activity)>,
-    told_bytes: Bytes,
-    /// The node is about to end, and has applied up to this entry.
-    ends_at: Option<Index>,
-    /// Its shard is the child of a split, and not in the root's map yet. If it were given up, the
-    /// next child would get its cluster id, and find its files.
+    /// When this member last sent its archive report, and the activity that it reported.
+    last_report: Option<(Mono, Activity)>,
+    last_report_bytes: Bytes,
+    /// The applied index when this member began to shut down. Entries up to this index are uploaded
+    /// without waiting for the archive interval.
+    drain_index: Option<Index>,
+    /// Suspends uploads while this shard, newly created by a split, is not yet in the shard map. If
+    /// the split were abandoned, the next new shard would reuse the cluster ID and mistake the
+    /// uploaded files for its own.
     pub(crate) awaits_map: bool,
     counts: ArchiveCounts,
     pub(crate) coverage: Coverage,
 }
 
-/// The entry before the first one in this member's log. Those before a fork are the parent's.
-fn log_after(replica: &Replica) -> u64 {
+/// Returns the index just before the first log entry that this member can archive. In a shard
+/// created by a split, entries from before the split belong to the parent's archive.
+fn log_base(replica: &Replica) -> u64 {
     let split = replica.catalog().forked_at().0.saturating_sub(1);
     replica.group().map_or(0, |group| group.first().prev().0.max(split))
 }
 
-/// The last good backup, if it is in the place of `schedule`.
+/// Returns the last successful backup, if it is stored in the backup location of `schedule`.
 fn last_backup<'a>(history: &'a History, schedule: &Schedule) -> Option<&'a Success> {
     history.last.as_ref().filter(|last| last.place == schedule.place())
 }
 
-/// The index of that backup, and how far back the archive reached at that time.
-fn recorded(local: &LocalNode, replica: &Replica) -> Option<(u64, Option<Restorable>)> {
+/// Returns the log index of the last successful backup in the configured location, and the
+/// restorable range of the archive that was recorded with that backup.
+fn recorded_backup(local: &LocalNode, replica: &Replica) -> Option<(u64, Option<Restorable>)> {
     let history = local.backup_history(replica);
     let last = last_backup(&history, local.config.backups.as_ref()?)?;
     Some((last.index, history.restorable))
 }
 
-/// The entry up to which the record of the backups knows of every gap. The backup that a gap makes
-/// due may be earlier than the file after the gap, and then its maker has seen none.
+/// Returns the log index up to which the backup history accounts for every gap in the archive.
+///
+/// This can be lower than the last backup's index. A gap triggers a backup, and if that backup runs
+/// before the first file after the gap is uploaded, it does not detect the gap.
 fn checked_index(local: &LocalNode, replica: &Replica) -> u64 {
-    recorded(local, replica).map_or(0, |(backup, restorable)| {
+    recorded_backup(local, replica).map_or(0, |(backup, restorable)| {
         restorable.map_or(backup, |it| it.checked.max(it.from.index).min(backup))
     })
 }
 
 impl Archive {
-    /// Takes this node's schedule. At a start that must come before the first turn, which may cut
-    /// the log.
-    pub(crate) fn follow(&mut self, schedule: Option<&Schedule>, replica: &mut Replica) {
+    /// Applies the node's backup schedule, and tells the replica which entries to retain for the
+    /// archive. At startup, call this before the event loop runs and can compact the log.
+    pub(crate) fn set_schedule(&mut self, schedule: Option<&Schedule>, replica: &mut Replica) {
         let setting = schedule.and_then(|schedule| {
-            // The archive goes on through a change of keys.
-            let place = Schedule { key_ids: String::new(), ..schedule.clone() }.place();
-            let place = xxhash_rust::xxh3::xxh3_64(place.as_bytes());
-            Some(Setting { place, every: schedule.archive_every? })
+            // Exclude the key IDs from the hash, so that rotating encryption keys does not restart
+            // the archive.
+            let location = Schedule { key_ids: String::new(), ..schedule.clone() }.place();
+            let location = xxhash_rust::xxh3::xxh3_64(location.as_bytes());
+            Some(Setting { location, interval: schedule.archive_every? })
         });
-        if setting.map(|it| it.place) != self.place() {
-            self.known = Known::default();
+        if setting.map(|it| it.location) != self.location() {
+            self.state = LocationState::default();
         }
         self.setting = setting;
         replica.keep_for_archive(setting.map(|_| Index(self.archived())));
     }
 
-    fn place(&self) -> Option<u64> {
-        self.setting.map(|setting| setting.place)
+    fn location(&self) -> Option<u64> {
+        self.setting.map(|setting| setting.location)
     }
 
-    /// The last entry of the archive; 0 if there is none, or if that is not known.
+    /// Returns the index of the last archived entry, or 0 if the archive is empty or its end is
+    /// unknown.
     fn archived(&self) -> u64 {
-        self.known.progress.reach.map_or(0, |reach| reach.end.index)
+        self.state.progress.reach.map_or(0, |reach| reach.end.index)
     }
 
     /// Checks on each tick that every group has a member with the backup settings.
@@ -157,116 +172,143 @@ impl Archive {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        stretch: &GossipInterval,
+        gossip_interval: &GossipInterval,
         table: &Table,
     ) {
         if replica.group().is_none() {
             return;
         }
         if local.config.backups.is_some() && !local.is_shard() {
-            self.coverage.note(replica.node(), self.place().unwrap_or(NO_ARCHIVE), replica.now());
+            self.coverage.record(
+                replica.node(),
+                self.location().unwrap_or(NO_ARCHIVE),
+                replica.now(),
+            );
             if self.setting.is_none() {
-                self.tell(NO_ARCHIVE, replica, stretch);
+                self.send_report(NO_ARCHIVE, replica, gossip_interval);
             }
         }
-        self.coverage.on_tick(local, replica, stretch, table);
+        self.coverage.on_tick(local, replica, gossip_interval, table);
     }
 
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        stretch: &GossipInterval,
+        gossip_interval: &GossipInterval,
     ) {
-        let Some(setting) = self.setting.filter(|_| replica.group().is_some()) else { return };
+        let Some(setting) = self.setting else { return };
+        if replica.group().is_none() {
+            return;
+        }
         if replica.is_forking() {
             return replica.keep_for_archive(Some(replica.applied()));
         }
         let split = replica.catalog().forked_at().0.saturating_sub(1);
         replica.keep_for_archive(Some(Index(self.archived().max(split))));
-        let (replica, now, known) = (&*replica, replica.now(), &mut self.known);
-        known.heard.retain(|node, (at, _)| {
-            now.since(*at) < FRESH * stretch.of(*node) && replica.is_reachable(*node)
+        let replica = &*replica;
+        let now = replica.now();
+        let state = &mut self.state;
+        state.reports.retain(|node, (at, _)| {
+            now.since(*at) < FRESH * gossip_interval.of(*node) && replica.is_reachable(*node)
         });
-        known.marks.note(replica, Index(known.progress.settled));
-        let is_lost = self.lost(replica).is_some();
-        self.known.lost_since = is_lost.then(|| self.known.lost_since.unwrap_or(now));
-        if self.is_turn(setting.every, local, replica) {
-            self.moved_at = Some(now);
-            self.turn.notify_one();
+        state.marks.record(replica, Index(state.progress.settled));
+        let is_lost = self.missing_entries(replica).is_some();
+        self.state.missing_since = is_lost.then(|| self.state.missing_since.unwrap_or(now));
+        if self.should_start_attempt(setting.interval, local, replica) {
+            assert!(self.last_progress_at.is_none(), "only one upload attempt runs at a time");
+            self.last_progress_at = Some(now);
+            self.wakeup.notify_one();
         }
-        self.tell(setting.place, replica, stretch);
+        self.send_report(setting.location, replica, gossip_interval);
     }
 
-    /// The next entries of the archive, if neither this member nor any that it hears has them.
-    fn lost(&self, replica: &Replica) -> Option<Gap> {
-        let others = self.known.heard.values().map(|(_, report)| report.log_after);
-        let (archived, last) = (self.archived(), others.fold(log_after(replica), u64::min));
+    /// Returns the range of unarchived entries that this member and all reporting members have
+    /// already removed from their logs.
+    fn missing_entries(&self, replica: &Replica) -> Option<Gap> {
+        let others = self.state.reports.values().map(|(_, report)| report.log_base);
+        let archived = self.archived();
+        let last = others.fold(log_base(replica), u64::min);
         (archived > 0 && last > archived).then_some(Gap { first: archived + 1, last })
     }
 
-    /// The same, once there was time for a member with these entries to be heard.
-    fn lost_for_good(&self, replica: &Replica) -> Option<Gap> {
-        let hears_all = self.known.heard.len() + 1 >= replica.members().iter().count();
-        let waited = replica.now().since(self.known.lost_since?);
-        self.lost(replica).filter(|_| waited >= if hears_all { FRESH } else { SILENT_AWAITED })
+    /// Returns the unarchived entries that are considered permanently lost, because no member has
+    /// reported having them within the waiting period.
+    fn confirmed_gap(&self, replica: &Replica) -> Option<Gap> {
+        let all_have_reported = self.state.reports.len() + 1 >= replica.members().iter().count();
+        let waited = replica.now().since(self.state.missing_since?);
+        let timeout = if all_have_reported { FRESH } else { UNREACHABLE_TIMEOUT };
+        let gap = self.missing_entries(replica)?;
+        (waited >= timeout).then_some(gap)
     }
 
     fn is_stalled(&self, now: Mono) -> bool {
-        self.moved_at.is_some_and(|at| now.since(at) >= STALLED_AFTER)
+        self.last_progress_at.is_some_and(|at| now.since(at) >= STALLED_AFTER)
     }
 
     fn activity(&self, replica: &Replica) -> Activity {
-        match self.moved_at {
+        match self.last_progress_at {
             Some(_) if !self.is_stalled(replica.now()) => Activity::Working,
-            None if self.known.failed.is_none() && replica.has_state() => Activity::Idle,
+            None if self.state.failed.is_none() && replica.has_state() => Activity::Idle,
             _ => Activity::Unable,
         }
     }
 
-    /// Why this member adds nothing to the archive.
+    /// Returns the reason why this member's current upload has stalled or its last upload failed.
     fn failure(&self, now: Mono) -> Option<&str> {
         let stalled = self.is_stalled(now).then_some("the destination does not respond");
-        stalled.or_else(|| Some(self.known.failed.as_ref()?.why.as_str()))
+        stalled.or_else(|| Some(self.state.failed.as_ref()?.why.as_str()))
     }
 
-    /// Sends this member's report, once a second and when it begins or ends an attempt.
-    fn tell(&mut self, place: u64, replica: &Replica, stretch: &GossipInterval) {
-        let (now, activity) = (replica.now(), self.activity(replica));
-        let is_told = |(at, told): (Mono, _)| told == activity && now.since(at) < TOLD_EVERY;
-        if self.told.is_some_and(is_told) || replica.format() < FORMAT {
+    /// Sends this member's archive report to the other members, periodically and whenever an upload
+    /// attempt starts or ends.
+    fn send_report(&mut self, location: u64, replica: &Replica, gossip_interval: &GossipInterval) {
+        let now = replica.now();
+        let activity = self.activity(replica);
+        let is_current =
+            |(at, reported): (Mono, _)| reported == activity && now.since(at) < REPORT_INTERVAL;
+        if self.last_report.is_some_and(is_current) || replica.format() < FORMAT {
             return;
         }
-        self.told = Some((now, activity));
-        let (progress, failure) = (self.known.progress, self.failure(now).map(str::to_owned));
-        let report = Report { place, progress, log_after: log_after(replica), activity, failure };
-        let is_news = std::mem::replace(&mut self.told_bytes, report.encode()) != self.told_bytes;
-        let frame = Frame::Archive { report: self.told_bytes.clone() };
+        self.last_report = Some((now, activity));
+        let progress = self.state.progress;
+        let failure = self.failure(now).map(str::to_owned);
+        let report = Report { location, progress, log_base: log_base(replica), activity, failure };
+        let encoded = report.encode();
+        let has_changed = encoded != self.last_report_bytes;
+        self.last_report_bytes = encoded;
+        let frame = Frame::Archive { report: self.last_report_bytes.clone() };
         for (node, _) in replica.members().iter().filter(|(node, _)| *node != replica.node()) {
-            if is_news || stretch.is_due(node, now) {
+            if has_changed || gossip_interval.is_due(node, now) {
                 replica.send_frame(node, LinkKind::Control, &frame);
             }
         }
     }
 
-    pub(crate) fn heard(&mut self, from: NodeId, report: Bytes, now: Mono) {
-        match Report::decode(report).inspect(|report| self.coverage.note(from, report.place, now)) {
-            Ok(report) if Some(report.place) == self.place() => {
-                self.learn(report.progress);
-                self.known.heard.insert(from, (now, report));
+    /// Records an archive report received from the member `from`.
+    pub(crate) fn on_report(&mut self, from: NodeId, report: Bytes, now: Mono) {
+        match Report::decode(report)
+            .inspect(|report| self.coverage.record(from, report.location, now))
+        {
+            Ok(report) if Some(report.location) == self.location() => {
+                self.merge_progress(report.progress);
+                self.state.reports.insert(from, (now, report));
             }
             Ok(_) => {}
             Err(error) => tracing::warn!(from = from.0, %error, "malformed report of the archive"),
         }
     }
 
-    /// Takes in what this member or another one has found out.
-    fn learn(&mut self, news: Progress) {
-        let before = self.known.progress;
-        self.known.progress.merge(news);
-        let after = self.known.progress;
+    /// Merges archive progress observed by this member or reported by another, and logs any new
+    /// gap.
+    fn merge_progress(&mut self, update: Progress) {
+        let before = self.state.progress;
+        self.state.progress.merge(update);
+        let after = self.state.progress;
+        assert!(after.settled >= before.settled, "a late report must not undo archive progress");
         if (after.reach, after.settled) != (before.reach, before.settled) {
-            (self.known.due_since, self.known.failed) = (None, None);
+            self.state.due_since = None;
+            self.state.failed = None;
         }
         if let Some((before, after)) = before.reach.zip(after.reach)
             && after.missing != before.missing
@@ -277,38 +319,42 @@ impl Archive {
         }
     }
 
-    /// The node is about to end. Whoever stops a cluster after a mistake needs its last entries.
+    /// Requests an immediate upload of all applied entries before shutdown. An operator who stops a
+    /// cluster after a mistake needs the latest entries for point-in-time recovery.
     pub(crate) fn begin_to_drain(&mut self, replica: &Replica) {
-        self.ends_at = Some(replica.applied());
+        self.drain_index = Some(replica.applied());
     }
 
-    /// True unless this member can still add entries from before [`Archive::begin_to_drain`].
+    /// Returns true if shutdown need not wait for the archive: either the entries applied before
+    /// [`Archive::begin_to_drain`] need no further upload, or this member cannot upload them.
     pub(crate) fn is_drained(&self, replica: &Replica) -> bool {
         self.setting.is_none()
-            || self.ends_at.is_none_or(|index| index.0 <= self.known.progress.settled)
+            || self.drain_index.is_none_or(|index| index.0 <= self.state.progress.settled)
             || self.activity(replica) == Activity::Unable
-            || !self.can_go_on(replica)
+            || !self.can_upload(replica)
     }
 
-    /// `None` if this node has no archive.
+    /// Returns the status of the archive, or `None` if archiving is not configured on this node.
     pub(crate) fn status(
         &self,
         (schedule, history): (&Schedule, &History),
         replica: &Replica,
     ) -> Option<ArchiveStatus> {
-        let (every, now) = (self.setting?.every, replica.now());
-        let Progress { reach, settled, by } = self.known.progress;
+        let interval = self.setting?.interval;
+        let now = replica.now();
+        let Progress { reach, settled, by } = self.state.progress;
         let last =
             last_backup(history, schedule).map(|it| Point { index: it.index, at_ms: it.at_ms });
-        let oldest = history.restorable.filter(|_| last.is_some()).map(|it| it.from);
+        let oldest = last.and(history.restorable).map(|restorable| restorable.from);
         let restorable = reach.and_then(|reach| {
             let from = oldest.into_iter().chain(last).find(|it| it.index >= reach.missing.last)?;
             Some((from, reach.end.max(from)))
         });
-        let gap = self.lost_for_good(replica).or(reach.map(|reach| reach.missing));
-        let others = self.known.heard.iter().map(|(node, (_, it))| (*node, it.failure.as_deref()));
+        let gap = self.confirmed_gap(replica).or(reach.map(|reach| reach.missing));
+        let others =
+            self.state.reports.iter().map(|(node, (_, report))| (*node, report.failure.as_deref()));
         let mut failures = [(replica.node(), self.failure(now))].into_iter().chain(others);
-        let lag = self.known.marks.age(now);
+        let lag = self.state.marks.age(now);
         let lapse = self.coverage.archive_lapse().map(|(cause, _)| cause);
         Some(ArchiveStatus {
             end: reach.map(|reach| reach.end),
@@ -316,7 +362,7 @@ impl Archive {
             by: replica.members().get(by).map(|member| member.name.clone()).unwrap_or_default(),
             restorable,
             lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
-            is_overdue: lapse.is_some() || lag > every.saturating_add(every.max(GRACE_MIN)),
+            is_overdue: lapse.is_some() || lag > interval.saturating_add(interval.max(GRACE_MIN)),
             gap: gap.filter(|gap| last.is_some_and(|last| last.index < gap.last)),
             shard_of_gap: None,
             failure: failures

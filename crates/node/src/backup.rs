@@ -1,8 +1,9 @@
-//! Backups: one file that holds the state at one index, made while the node goes on.
+//! Creates backups. A backup is one file that contains the state at one log index, and the node
+//! continues to serve requests while writing it. The crate `offline` restores backups.
 //!
-//! `file` is the format, and `making` streams a backup from a node. The crate `offline` restores
-//! it. `exporting` streams an RDB file instead. `entries` is the same format for the archive.
-//! `parts` puts the backups of a root and its shards into one file.
+//! `file` defines the format, and `stream` streams a backup from a node. `export` streams an RDB
+//! file instead. `entries` uses the backup format for archived log entries. `parts` combines the
+//! backups of the root group and all shards into one file.
 
 mod entries;
 mod export;

@@ -1,4 +1,4 @@
-//! Spreads the settings that an operator has set for all members (`docs/decisions/0063`).
+//! Gossips the cluster-wide settings that an operator has configured (`docs/decisions/0063`).
 //!
 //! Each member lists these settings in its health reports, and the highest version of a setting
 //! wins. This module only transports them. The program that runs the node validates, applies and
@@ -18,7 +18,7 @@ pub const VALUE_BYTES_MAX: usize = 1024;
 /// The limit on the number of settings. It leaves space for the settings of later versions.
 pub const SETTINGS_MAX: usize = 256;
 
-/// The tags of this module's parts of a health report.
+/// The tags that identify the settings sections in an encoded health report.
 pub(crate) const LIMIT_VERSION: u8 = 8;
 pub(crate) const SETTINGS: u8 = 9;
 
@@ -35,7 +35,7 @@ pub struct Update {
 /// The latest update of each setting, by name.
 pub type Updates = BTreeMap<String, Update>;
 
-/// What the program that runs a node publishes to the other members.
+/// The cluster-wide settings that the server process publishes to the other members.
 #[derive(Clone, Debug, Default)]
 pub struct Publication {
     /// The updates that other members should adopt.
@@ -46,12 +46,14 @@ pub struct Publication {
     pub memory_capacity_bytes: u64,
 }
 
-/// Versions of the cluster-wide `max-memory`. The member of a shard copies them from its root.
+/// Versions of the cluster-wide `max-memory` setting. A shard member copies them from the root
+/// group's member on the same node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LimitVersions {
-    /// The version that this node has processed. `None` if its program adopts no settings.
+    /// The version of `max-memory` that this node has processed. `None` if the node does not adopt
+    /// cluster-wide settings.
     own: Option<u64>,
-    /// The highest version that any member publishes.
+    /// The highest version of `max-memory` that any member publishes.
     newest: u64,
 }
 
@@ -60,11 +62,11 @@ pub(crate) struct LimitVersions {
 pub(crate) struct ClusterSettings {
     own: Publication,
     received: BTreeMap<NodeId, Updates>,
-    /// The winning updates of `own` and `received`.
+    /// The newest update of each setting, among this member's updates and all received updates.
     newest: watch::Sender<Updates>,
     pub(crate) versions: LimitVersions,
-    /// The limit version in each member's last report. It is `None` for members that adopt no
-    /// settings: embedded nodes, and releases up to 0.4.0.
+    /// The version of `max-memory` in each member's last health report. It is `None` for members
+    /// that do not adopt cluster-wide settings: embedded nodes, and releases up to 0.4.0.
     reported_versions: BTreeMap<NodeId, Option<u64>>,
 }
 
@@ -93,20 +95,20 @@ impl ClusterSettings {
         size::parse(self.newest.borrow().get(MAX_MEMORY)?.value.as_deref()?).ok()
     }
 
-    /// True if `node` has not yet processed the newest cluster-wide `max-memory`. Its old limit
-    /// must not count even briefly, because a cache would evict keys at once.
+    /// Returns true if `node` has not yet processed the newest cluster-wide `max-memory`. Its old
+    /// limit must not be enforced even briefly, because a cache would evict keys immediately.
     pub(crate) fn is_limit_outdated(&self, node: NodeId) -> bool {
         let reported = self.reported_versions.get(&node).copied().unwrap_or(Some(0));
         reported.is_some_and(|version| version < self.versions.newest)
     }
 
-    /// Records the limit version in a health report of `node`.
+    /// Records the version of `max-memory` that `node` has sent in a health report.
     pub(crate) fn set_limit_version(&mut self, node: NodeId, version: Option<u64>) {
         self.reported_versions.insert(node, version);
     }
 
-    /// A handshake contains a memory limit without a version, so the version is unknown until the
-    /// next health report.
+    /// Marks the `max-memory` version of `node` as unknown until its next health report. Called
+    /// after a handshake, which contains a memory limit without a version.
     pub(crate) fn forget_limit_version(&mut self, node: NodeId) {
         self.reported_versions.remove(&node);
     }
@@ -126,7 +128,7 @@ impl ClusterSettings {
         self.versions.own.get_or_insert(0);
     }
 
-    /// Appends this module's parts to a health report.
+    /// Appends the `max-memory` version and this member's setting updates to a health report.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let Some(version) = self.versions.own else { return };
         out.push(LIMIT_VERSION);
@@ -151,7 +153,8 @@ impl ClusterSettings {
         }
         let mut updates = Updates::new();
         for _ in 0..count {
-            let (name, version) = (reader.text()?, reader.varint()?);
+            let name = reader.text()?;
+            let version = reader.varint()?;
             let value = if reader.bool()? { Some(reader.text()?) } else { None };
             updates.insert(name, Update { version, value });
         }
@@ -169,7 +172,8 @@ impl ClusterSettings {
                 newest.insert(name.clone(), update.clone());
             }
         }
-        // Shards exchange no updates, so their members keep the version copied from the root.
+        // Shards do not gossip settings, so in a shard this condition is false, which preserves the
+        // version copied from the root group.
         if *self.newest.borrow() != newest {
             self.versions.newest = newest.get(MAX_MEMORY).map_or(0, |update| update.version);
             self.newest.send_replace(newest);
@@ -221,7 +225,8 @@ mod tests {
 
     #[test]
     fn a_limit_is_outdated_only_if_its_member_may_still_adopt_a_newer_one() {
-        let (mut own, other) = (member(5, Some("2mb")), NodeId(2));
+        let mut own = member(5, Some("2mb"));
+        let other = NodeId(2);
         for (version, is_outdated) in [(Some(4), true), (None, false), (Some(5), false)] {
             own.set_limit_version(other, version);
             assert_eq!(own.is_limit_outdated(other), is_outdated, "{version:?}");

@@ -1,5 +1,6 @@
-//! The settings of a node. Components (clock, disk) are arguments instead. The engine factory is a
-//! setting, because a data directory never changes its kind of engine.
+//! Defines the configuration of a node. Components such as the clock and the disk are passed as
+//! arguments instead. The engine factory is part of the configuration, because a data directory
+//! never changes its storage engine.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,131 +18,145 @@ use quorate_replica::format::FORMATS;
 use crate::identity::SplitOrigin;
 use crate::shards::ShardStarter;
 
-/// The only group so far. A replica is given its group, and does not know this constant.
+/// The group ID used in logs and peer frames. It is the same for every shard, because shards are
+/// distinguished by their cluster IDs.
 pub const GROUP: GroupId = GroupId(1);
 
 /// The disk engine's directory, below the data directory.
 pub const ENGINE_DIR: &str = "engine";
 
-/// How a node with a new data directory joins a cluster. On later starts only the addresses matter:
-/// the node looks there for members that have moved.
+/// How a node with a new data directory joins a cluster. On later starts, the node only uses the
+/// addresses, to discover members whose addresses have changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum JoinMode {
-    /// Waits until a member adds it.
+    /// Waits until a member of an existing cluster adds this node.
     #[default]
     Wait,
-    /// Bootstraps a cluster of one.
+    /// Bootstraps a single-node cluster.
     Bootstrap,
-    /// Asks these addresses, in turn, until one has added it.
+    /// Sends join requests to these addresses in turn, until a member has added this node.
     Join(Vec<String>),
-    /// Bootstraps a cluster of this many nodes, itself included, with others that are started the
-    /// same way. It looks for them at the seeds. If they have a cluster already, it asks to be
-    /// added.
+    /// Bootstraps a cluster of this many nodes, including this node. The node discovers the other
+    /// nodes, which must use the same mode, at the seed addresses. If they have already formed a
+    /// cluster, the node joins that cluster.
     Expect(usize),
 }
 
 /// The name of [`JoinMode`] in earlier releases.
 pub use JoinMode as Entrance;
 
-/// A node's settings. Later versions have more of them: begin with [`Config::new`].
+/// The configuration of a node. Create it with [`Config::new`], because later versions may add
+/// fields.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Config {
-    /// Its name. Another node of the cluster gets it only by replacing this one.
+    /// The node's unique name. Another node can only use this name by replacing this node.
     pub id: String,
     /// The directory for all durable data.
     pub data_dir: PathBuf,
-    /// The factory of its engine. A data directory keeps the kind that it was made with.
+    /// Creates the storage engine. A data directory can only be opened with the kind of engine that
+    /// created it.
     pub cellar: Arc<dyn EngineFactory>,
-    /// `host:port` at which peers reach it.
+    /// The `host:port` at which peers connect to this node.
     pub peer_addr: String,
-    /// `host:port` at which clients reach it.
+    /// The `host:port` at which clients connect to this node.
     pub client_addr: String,
-    /// How it joins a cluster.
+    /// How this node joins or bootstraps a cluster.
     pub entrance: JoinMode,
-    /// More addresses at which it looks for members and initial members. A name may resolve to
-    /// several nodes.
+    /// Additional addresses at which this node discovers members, or nodes to bootstrap with. A
+    /// host name may resolve to several nodes.
     pub seeds: Vec<String>,
-    /// When it is added, it stays a learner: it serves reads and never votes.
+    /// Whether this node joins as a permanent learner, which serves reads but never votes.
     pub learner: bool,
-    /// The part of the world that may fail together with it, such as a rack or an availability
-    /// zone. The policy for members spreads the voters over zones. Empty: none.
+    /// This node's failure domain, such as a rack or an availability zone, or empty for none. The
+    /// member policy distributes voters across zones.
     pub zone: String,
-    /// If its data directory is empty, and the cluster has a member with its name and peer address
-    /// that does not run, it takes that member's place when it joins.
+    /// Whether this node, when it joins with an empty data directory, replaces a member that has
+    /// the same name and peer address and is not running.
     pub replace_lost: bool,
-    /// With the server's password, the user `default` has all rights on this node, whatever ACL
-    /// SETUSER has changed. For administrators who have locked themselves out.
+    /// Grants all permissions on this node to the user `default` with the server's password,
+    /// overriding ACL SETUSER. Intended for administrators who have locked themselves out.
     pub unlock: bool,
-    /// The name under which clients of Redis Sentinel ask for the leader; the same on every member.
+    /// The master name that Redis Sentinel clients use to look up the leader. Use the same value on
+    /// every member.
     pub master_name: String,
-    /// It answers clients of Redis Cluster, and says that it is a node of such a cluster.
+    /// Whether this node presents itself to clients as a Redis Cluster node.
     pub cluster_mode: bool,
-    /// The cluster formats that it supports. Only tests change this.
+    /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
-    /// What the node calls its version, in INFO, metrics and the audit log. The binary adds its
-    /// commit to that of this crate.
+    /// The version shown in INFO, metrics and the audit log. It defaults to this crate's version,
+    /// to which the `quorate` binary appends its commit.
     pub version: &'static str,
-    /// The secret that the members share.
+    /// The shared secret with which members authenticate each other.
     pub secret: Secret,
     /// The default consistency of reads.
     pub consistency: Consistency,
-    /// How the group keeps time; the same on every member.
+    /// The timing of Raft ticks, heartbeats and elections. Use the same value on every member.
     pub pace: Pace,
-    /// Writes that grow the data are refused when the engine holds more.
+    /// The memory limit. While the engine exceeds it, writes that add data are rejected.
     pub max_memory_bytes: u64,
-    /// What is evicted beyond the limit; the same on every member. The cluster adopts a leader's
-    /// setting if it differs from the previous leader's.
+    /// Which keys to evict at the memory limit. Use the same value on every member: the cluster
+    /// adopts a new leader's policy if it differs from the previous leader's.
     pub eviction_policy: EvictionPolicy,
-    /// A snapshot is made when the log since the last one is larger than this, and larger than the
-    /// data. If the data is larger than this, a snapshot is made sooner while writes are few.
+    /// The node takes a snapshot when the log written since the last snapshot exceeds both this
+    /// size and the size of the data. If the data exceeds this size, the node takes a snapshot
+    /// earlier while the write rate is low.
     pub snapshot_log_bytes: u64,
-    /// Entries that stay in the log after a snapshot, so that a member which lags a little needs no
-    /// snapshot. They take at most a quarter of `snapshot_log_bytes`, or 1 MiB if that is more.
+    /// The number of log entries to retain after a snapshot, so that a slightly lagging member
+    /// needs no snapshot. The retained entries are limited to a quarter of `snapshot_log_bytes`, or
+    /// 1 MiB if that is more.
     pub entries_kept: u64,
     /// A log segment's size.
     pub segment_bytes: u64,
-    /// How often all data is read again and compared; the same on every member.
+    /// How often all data is reread and verified. Use the same value on every member.
     pub scrub_every: std::time::Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: std::time::Duration,
-    /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
+    /// Once a script has run for this long, writes that are waiting for the script are rejected.
+    /// Zero disables the threshold.
     pub busy_reply_threshold: std::time::Duration,
-    /// While this node leads, it compacts the history of versioned keys that is older than this.
+    /// The retention time for the history of versioned keys. While this node is the leader, it
+    /// compacts older revisions.
     pub history_time: std::time::Duration,
-    /// While this node leads, it compacts the history when it is larger than this. `None`: a
-    /// quarter of the cluster's memory limit, or 1 GiB if there is none.
+    /// The size limit for the history of versioned keys, which this node enforces by compaction
+    /// while it is the leader. `None` means a quarter of the cluster's memory limit, or 1 GiB
+    /// without a memory limit.
     pub history_bytes: Option<u64>,
-    /// How often a quiet watcher hears of progress, if it has asked for that.
+    /// How often an idle watcher receives a progress notification, if it has requested them.
     pub watch_progress_interval: std::time::Duration,
-    /// `host:port` at which a server answers health checks and `/metrics`, without TLS or a login.
+    /// The `host:port` on which to serve health checks and `/metrics`, without TLS or
+    /// authentication.
     pub metrics_addr: Option<String>,
-    /// The backup schedule, which the node uses for its status, and to keep its log for the
-    /// archive. `quorate serve` makes the backups, and stores the archive.
+    /// The backup schedule. The node only uses it to report status and to retain unarchived log
+    /// entries. `quorate serve` creates the backups and stores the archive files.
     pub backups: Option<Schedule>,
-    /// Set by whoever makes the scheduled backups, while they go to the volume of `data_dir`. The
-    /// node does not check this itself, because a directory on another machine may hang.
+    /// Set by the backup scheduler while backups are stored on the same volume as `data_dir`. The
+    /// node does not check this itself, because access to a network file system may hang.
     pub backups_on_data_volume: Arc<AtomicBool>,
-    /// Threads for the sockets and the TLS of Redis clients. With 0, the node's thread does that.
+    /// The number of threads for the socket I/O and TLS of Redis clients. With 0, the node's own
+    /// thread does this work.
     pub io_threads: usize,
-    /// Its part in a cluster with shards. Only the binary runs shards.
+    /// Whether this member belongs to the root group or to a shard. Only the `quorate` binary runs
+    /// shards.
     #[doc(hidden)]
     pub sharding: Sharding,
-    /// The split whose learner it is, if its directory is new.
+    /// The shard split for which this member starts as a learner. Only used if its data directory
+    /// is new.
     #[doc(hidden)]
     pub origin: Option<SplitOrigin>,
-    /// Its part of the limits of the process.
+    /// This member's share of the resource limits of the process.
     #[doc(hidden)]
     pub share: Share,
-    /// Counts the member of a shard among those of its process, until the last clone is dropped.
+    /// A guard that counts this shard member when the process divides its resource limits, until
+    /// the last clone is dropped.
     #[doc(hidden)]
     pub counted: Option<Arc<quorate_replica::SharedLoad>>,
-    /// Starts the members of its shards, in place of [`Node::start_async`](crate::Node).
+    /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn ShardStarter>>,
 }
 
-/// The cache of an engine that an offline tool opens.
+/// The cache size of a disk engine opened by an offline tool.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The engine factory for offline tools.
@@ -157,7 +172,7 @@ pub fn factory_of(kind: EngineKind) -> Arc<dyn EngineFactory> {
 
 impl Config {
     /// The settings that the replica needs.
-    pub(crate) fn of_replica(&self) -> Settings {
+    pub(crate) fn replica_settings(&self) -> Settings {
         Settings {
             engine_dir: self.data_dir.join(ENGINE_DIR),
             factory: Arc::clone(&self.cellar),
@@ -174,26 +189,29 @@ impl Config {
         }
     }
 
-    /// A shard has only its part of [`Config::snapshot_log_bytes`].
+    /// Returns the log size that triggers a snapshot. A shard member uses only its share of
+    /// [`Config::snapshot_log_bytes`].
     pub(crate) fn own_snapshot_log_bytes(&self) -> u64 {
         let share = if self.sharding.shard() == 0 { Share::WHOLE } else { self.share };
         share.of_u64(self.snapshot_log_bytes)
     }
 
-    /// Leaves this node its part of the limits of the process, beside `shards` others.
-    pub(crate) fn divide(&mut self, shards: u16) {
+    /// Reduces this member's resource limits to its share of a process that runs the root group and
+    /// `shards` shard members.
+    pub(crate) fn divide_limits(&mut self, shards: u16) {
         self.share = Share::with_shards(shards);
         if let Some(part) = self.cellar.part(self.share.members()) {
             self.cellar = part;
         }
     }
 
-    /// True if the node keeps its data on the disk. Then it has no limit of memory of its own.
+    /// Returns true if the node uses the disk engine, in which case it has no memory limit of its
+    /// own.
     pub fn keeps_on_disk(&self) -> bool {
         self.cellar.kind() == EngineKind::Disk
     }
 
-    /// All addresses at which members may be found.
+    /// Returns all addresses for discovering members: the seeds, followed by the join addresses.
     pub fn all_seeds(&self) -> Vec<String> {
         let mut all = self.seeds.clone();
         if let JoinMode::Join(addrs) = &self.entrance {
@@ -202,13 +220,13 @@ impl Config {
         all
     }
 
-    /// Keeps data on the disk, with a cache of `cache_bytes`.
+    /// Selects the disk engine, with a cache of `cache_bytes`.
     pub fn keep_on_disk(&mut self, cache_bytes: u64) {
         let options = DiskOptions::with_cache(cache_bytes);
         self.cellar = Arc::new(DiskFactory::new(options));
     }
 
-    /// A node of this name with default settings.
+    /// Creates the default configuration for a node named `id`.
     pub fn new(id: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         Self {
             id: id.into(),
@@ -239,7 +257,7 @@ impl Config {
             busy_reply_threshold: std::time::Duration::from_secs(5),
             history_time: std::time::Duration::from_secs(60 * 60),
             history_bytes: None,
-            // With the ten minutes of etcd, a watcher might resume at a compacted revision.
+            // With etcd's default of ten minutes, a watcher might resume at a compacted revision.
             watch_progress_interval: std::time::Duration::from_secs(5),
             metrics_addr: None,
             backups: None,

@@ -1,4 +1,4 @@
-//! The contents of a data directory, for tools that work on a stopped node.
+//! Exposes the contents of a data directory to tools that work on a stopped node.
 
 use std::io;
 use std::path::Path;
@@ -14,22 +14,23 @@ pub use quorate_replica::split::SplitRecord;
 pub use quorate_replica::taken_over::OldCluster;
 pub use quorate_replica::{ApplyError, Machine};
 
-/// Where a recovery builds the new state. With an identity in it, that state is complete.
+/// The subdirectory in which `quorate recover` builds the new state. The state is complete once the
+/// subdirectory contains an identity file.
 pub const WORKSHOP: &str = "recovering";
 
-/// True when a recovery of `dir` was interrupted after the new state was complete: it must take the
-/// old one's place before a node can start.
+/// Returns true if a recovery of `dir` was interrupted after the new state was complete. The new
+/// state must replace the old state before a node can start.
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn is_recovering(env: &Env, dir: &Path) -> io::Result<bool> {
     env.disk.exists(&dir.join(WORKSHOP).join(crate::identity::FILE))
 }
 
-/// Why a node can't start from `dir`: a recovery there was interrupted in the middle.
-pub(crate) fn unfinished(env: &Env, dir: &Path) -> Option<String> {
-    let there = is_recovering(env, dir).unwrap_or_default();
-    there.then(|| {
+/// Returns the startup error message if `dir` contains an interrupted recovery.
+pub(crate) fn interrupted_recovery(env: &Env, dir: &Path) -> Option<String> {
+    let is_interrupted = is_recovering(env, dir).unwrap_or_default();
+    is_interrupted.then(|| {
         format!(
             "a recovery of {0} was interrupted; finish it: `quorate recover --data-dir {0} --yes`",
             dir.display()

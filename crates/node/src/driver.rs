@@ -1,7 +1,7 @@
-//! The driver owns the parts of a node, and passes ticks, frames and effects to them.
+//! The driver owns the components of a node, and dispatches ticks, frames and effects to them.
 //!
-//! It decides nothing itself, and no part knows it: a part gets the other parts that it needs as
-//! arguments.
+//! The driver makes no decisions, and no component refers to it. A component receives the other
+//! components that it needs as arguments.
 
 mod inbox;
 mod turn;
@@ -33,11 +33,12 @@ pub(crate) struct Driver {
     pub(crate) inbox: Inbox,
     pub(crate) registration: Registration,
     pub(crate) mailbox: Mailbox,
-    /// Packs backups, so that they never delay a snapshot.
+    /// The worker thread that compresses backups. It is separate so that backups never delay a
+    /// snapshot.
     pub(crate) backup_lane: Option<Box<dyn Lane>>,
-    /// Each RDB file that is being made holds a clone.
+    /// Counts the running RDB exports: each export holds a clone.
     pub(crate) exports: std::sync::Arc<()>,
-    /// When the last complete backup was sent, in Unix time.
+    /// When this node last finished sending a backup to a client, in Unix milliseconds.
     pub(crate) backed_up_ms: Option<u64>,
     pub(crate) membership: Membership,
     pub(crate) requests: Requests,
@@ -52,7 +53,7 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Stops this node for good, and answers every request that still waits.
+    /// Stops this member permanently, and fails all pending requests.
     pub(crate) fn stop(&mut self, reason: String) {
         if self.replica.stopped().is_some() {
             return;

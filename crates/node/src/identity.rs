@@ -1,10 +1,12 @@
-//! The identity of a data directory: a small file that is replaced atomically, and read before
-//! anything else.
+//! Reads and writes the identity file of a data directory. The file is replaced atomically, and is
+//! the first file read at startup.
 //!
-//! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance |
-//! lost number | peers | pledge | engine`, and `removed` where the node was removed, and
-//! `removed | new cluster` where its cluster was taken over, and
-//! `removed | new cluster | shards | shard | split | parent` with shards
+//! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance | lost
+//! node | peers | pledge | engine`
+//!
+//! A removed node appends `removed`. A node whose cluster was taken over appends `removed | new
+//! cluster`. A member of a sharded cluster appends `removed | new cluster | shards | shard | split
+//! | parent`.
 
 use std::io;
 use std::path::Path;
@@ -18,21 +20,23 @@ use quorate_env::disk::{DirLock, read_file, replace_file};
 use quorate_env::{Disk, Rng};
 
 const MAGIC: &[u8; 8] = b"QUORNODE";
-/// The format written with shards, so that no version without them opens the directory.
+/// The format written in a sharded cluster, so that versions without shard support refuse to open
+/// the directory.
 const FORMAT: u8 = 5;
 /// The format written for a node whose cluster was taken over.
-const FORMAT_OF_TAKEN_OVER: u8 = 4;
+const FORMAT_TAKEN_OVER: u8 = 4;
 /// The format written for a node that was removed.
-const FORMAT_OF_REMOVED: u8 = 3;
+const FORMAT_REMOVED: u8 = 3;
 /// The format written for a node that was not removed, so that older versions can read it.
-const FORMAT_OF_MEMBERS: u8 = 2;
-/// The first format. It has no pledge and no kind of engine; the engine is then the memory one.
-const FORMAT_OF_MEMORY: u8 = 1;
-/// Numbers of the engines.
+const FORMAT_MEMBER: u8 = 2;
+/// The oldest format. It stores no bootstrap pledge and no engine kind, and implies the memory
+/// engine.
+const FORMAT_MEMORY_ONLY: u8 = 1;
+/// The tags that encode the storage engine in the identity file.
 const MEMORY: u8 = 1;
 const DISK: u8 = 2;
 const HEADER_BYTES: usize = 13;
-/// The file's name.
+/// The name of the identity file.
 pub const FILE: &str = "identity";
 /// The lock on this file protects the whole directory.
 pub const LOCK: &str = "lock";
@@ -40,56 +44,59 @@ pub const LOCK: &str = "lock";
 /// The identity of a node. It lasts as long as its data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster; 0 while it is in none.
+    /// The cluster ID, or 0 until the node joins a cluster.
     pub cluster: ClusterId,
-    /// Its number; 0 while it is in no cluster.
+    /// The node ID, or 0 while the node is not a member.
     pub node: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// A random number, chosen when the directory was made.
+    /// A random ID for this data directory, chosen when the directory was created.
     pub instance: u64,
-    /// The number it had before it lost part of its log; 0: none.
+    /// The node ID that this node gave up after losing part of its log, or 0.
     pub lost_node: NodeId,
-    /// The last known addresses of the other members. The node asks there after damage.
+    /// The last known addresses of the other members. After data corruption, the node rejoins
+    /// through these addresses.
     pub peers: Vec<String>,
-    /// The cluster that it has pledged to bootstrap, for good; 0: none.
+    /// The ID of the cluster that this node has irrevocably agreed to bootstrap, or 0.
     pub pledge: ClusterId,
-    /// The engine that its data is kept in.
+    /// The storage engine that holds this directory's data.
     pub engine: EngineKind,
-    /// In the root's directory: the number of shards, whose directories have been made. 0: none.
+    /// In the root group's directory: the number of shards at bootstrap or restore, or 1 if the
+    /// cluster was first split later. It is 0 for an unsharded cluster.
     pub shards: u16,
-    /// In a shard's directory: which shard it is. 0: none.
+    /// The ID of the shard that this directory stores, or 0 if it is not a shard's directory.
     pub shard: u16,
-    /// In a shard's directory: the split for whose learner it was made.
+    /// The shard split that created this directory for a replica of the new shard, if any.
     pub origin: Option<SplitOrigin>,
-    /// Whether it was removed from the cluster. Its log may not say so, and after a restart there
-    /// may be no member left to tell it.
+    /// Whether this node was removed from the cluster. The removal is stored here because the
+    /// node's log may not contain it, and after a restart no member may be left to notify the node.
     pub removed: bool,
-    /// The cluster that has taken the place of this node's. The node then never serves again.
+    /// The ID of the new cluster that a standby formed to replace this node's cluster. Once this is
+    /// set, the node never serves again.
     pub taken_over_by: Option<ClusterId>,
 }
 
-/// The split for whose learner a directory was made.
+/// Identifies the shard split that created a data directory for a replica of the new shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SplitOrigin {
-    /// Its number.
+    /// The sequence number of the split.
     pub split: u64,
     /// The group that is split.
     pub parent: ShardId,
 }
 
-/// Why a data directory can't be used. Nothing in it was touched.
+/// The reason why a data directory cannot be opened. Its data has not been modified.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The device failed.
+    /// A disk operation failed.
     #[error("data directory {dir}: {source}")]
     Io {
         /// The directory.
         dir: String,
-        /// The error of the device.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Another process uses it.
+    /// Another process has locked the data directory.
     #[error(
         "data directory {dir} is in use by another process; stop that one first, or give this node \
          a directory of its own"
@@ -98,19 +105,19 @@ pub enum IdentityError {
         /// The directory.
         dir: String,
     },
-    /// It is no directory.
+    /// The path is not a directory.
     #[error("{dir} is a file; give a directory, or the name of a new one")]
     File {
         /// The path that was given.
         dir: String,
     },
-    /// It holds something else.
+    /// The directory is neither empty nor a Quorate data directory.
     #[error("{dir} is not empty and not a Quorate data directory; give an empty or new one")]
     Foreign {
         /// The directory.
         dir: String,
     },
-    /// A newer version has written it.
+    /// A newer version has written the directory in an unsupported format.
     #[error(
         "data directory {dir} has format {found}, this binary knows {FORMAT}; start it with the \
          version that wrote it"
@@ -118,7 +125,7 @@ pub enum IdentityError {
     Newer {
         /// The directory.
         dir: String,
-        /// Its format.
+        /// The format version of the identity file.
         found: u8,
     },
     /// The identity file is damaged.
@@ -129,10 +136,10 @@ pub enum IdentityError {
     Damaged {
         /// The directory.
         dir: String,
-        /// What is wrong, and where.
+        /// A description of the corruption and its position in the file.
         what: String,
     },
-    /// Its data is kept in another kind of engine.
+    /// The directory was created with a different storage engine.
     #[error(
         "data directory {dir} was made with the {found} engine and can't be opened with the \
          {asked} engine; to change a member's engine, replace it by a new node (`quorate member \
@@ -142,12 +149,12 @@ pub enum IdentityError {
     OtherEngine {
         /// The directory.
         dir: String,
-        /// Its kind of engine.
+        /// The engine that created the directory.
         found: EngineKind,
-        /// The engine that was asked for.
+        /// The configured engine.
         asked: EngineKind,
     },
-    /// Its node has left its cluster for good.
+    /// The directory's node was permanently removed from its cluster.
     #[error(
         "data directory {dir} belongs to a node that was removed from the cluster for good; to add \
          one again, give it a new id and a new directory (if the whole cluster is lost, `quorate \
@@ -157,7 +164,7 @@ pub enum IdentityError {
         /// The directory.
         dir: String,
     },
-    /// It belongs to another node.
+    /// The directory belongs to a node with a different name.
     #[error(
         "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node keeps its name \
          for life: start it under that name, or give the new node an empty directory"
@@ -167,13 +174,14 @@ pub enum IdentityError {
         dir: String,
         /// The name of the directory's node.
         found: String,
-        /// The name that was asked for.
+        /// The configured node name.
         asked: String,
     },
 }
 
 impl Identity {
-    /// True for the root or a shard of a cluster with shards.
+    /// Returns true if this directory belongs to a sharded cluster, as the root group or as a
+    /// shard.
     pub fn has_shards(&self) -> bool {
         self.shards != 0 || self.shard != 0
     }
@@ -201,27 +209,28 @@ impl Identity {
             put_varint(&mut body, self.shards.into());
             put_varint(&mut body, self.shard.into());
             let SplitOrigin { split, parent } = self.origin.unwrap_or_default();
-            [split, parent.0.into()].into_iter().for_each(|it| put_varint(&mut body, it));
+            put_varint(&mut body, split);
+            put_varint(&mut body, parent.0.into());
             out.push(FORMAT);
         } else if let Some(cluster) = self.taken_over_by {
             body.push(self.removed.into());
             put_varint(&mut body, cluster.0);
-            out.push(FORMAT_OF_TAKEN_OVER);
+            out.push(FORMAT_TAKEN_OVER);
         } else if self.removed {
             body.push(1);
-            out.push(FORMAT_OF_REMOVED);
+            out.push(FORMAT_REMOVED);
         } else {
-            out.push(FORMAT_OF_MEMBERS);
+            out.push(FORMAT_MEMBER);
         }
         out.extend_from_slice(&crc32c::crc32c(&body).to_le_bytes());
         out.extend_from_slice(&body);
         out
     }
 
-    /// The identity in a file's `bytes`.
+    /// Decodes the contents of an identity file.
     ///
     /// # Errors
-    /// It is none, or damaged.
+    /// The bytes are not a supported identity file, or are corrupt.
     pub fn of(bytes: Vec<u8>) -> Result<Self, DecodeError> {
         let known =
             bytes.starts_with(MAGIC) && bytes.get(MAGIC.len()).is_some_and(|it| *it <= FORMAT);
@@ -231,7 +240,7 @@ impl Identity {
     fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
         let header = bytes.first_chunk::<HEADER_BYTES>().ok_or(DecodeError::Short)?;
         let [.., format, s0, s1, s2, s3] = *header;
-        if !(FORMAT_OF_MEMORY..=FORMAT).contains(&format) {
+        if !(FORMAT_MEMORY_ONLY..=FORMAT).contains(&format) {
             return Err(DecodeError::Range);
         }
         let sum = u32::from_le_bytes([s0, s1, s2, s3]);
@@ -258,7 +267,7 @@ impl Identity {
         for _ in 0..reader.count(1)? {
             identity.peers.push(reader.text()?);
         }
-        if format != FORMAT_OF_MEMORY {
+        if format != FORMAT_MEMORY_ONLY {
             identity.pledge = ClusterId(reader.varint()?);
             identity.engine = match reader.u8()? {
                 MEMORY => EngineKind::Memory,
@@ -266,53 +275,56 @@ impl Identity {
                 _ => return Err(DecodeError::Range),
             };
         }
-        if format >= FORMAT_OF_REMOVED {
+        if format >= FORMAT_REMOVED {
             identity.removed = reader.bool()?;
         }
-        if format >= FORMAT_OF_TAKEN_OVER {
+        if format >= FORMAT_TAKEN_OVER {
             identity.taken_over_by = Some(ClusterId(reader.varint()?)).filter(|it| it.0 != 0);
         }
         if format == FORMAT {
-            let small = |number| u16::try_from(number).map_err(|_| DecodeError::Range);
-            (identity.shards, identity.shard) =
-                (small(reader.varint()?)?, small(reader.varint()?)?);
-            let (split, parent) = (reader.varint()?, ShardId(small(reader.varint()?)?));
+            let to_u16 = |number| u16::try_from(number).map_err(|_| DecodeError::Range);
+            identity.shards = to_u16(reader.varint()?)?;
+            identity.shard = to_u16(reader.varint()?)?;
+            let split = reader.varint()?;
+            let parent = ShardId(to_u16(reader.varint()?)?);
             identity.origin = (split != 0).then_some(SplitOrigin { split, parent });
         }
         reader.end()?;
         Ok(identity)
     }
 
-    /// True when this node never starts again.
+    /// Returns true if this node must never start again, because it was removed or its cluster was
+    /// taken over.
     pub fn has_ended(&self) -> bool {
         self.removed || self.taken_over_by.is_some()
     }
 
-    /// Makes this the directory's identity, durably.
+    /// Atomically and durably replaces the identity file in `dir`.
     ///
     /// # Errors
-    /// The device failed. The old identity stays valid.
+    /// A disk operation failed. The old identity stays valid.
     pub fn save(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE), &self.encode())
     }
 }
 
-/// Whether `dir` has an identity.
+/// Returns true if `dir` contains an identity file.
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn is_there(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     disk.exists(&dir.join(FILE))
 }
 
-/// Reads the identity of `dir`, and changes nothing.
+/// Reads the identity of `dir` without locking or modifying the directory. Returns `None` if the
+/// file is missing or invalid.
 pub fn look(disk: &dyn Disk, dir: &Path) -> Option<Identity> {
     let bytes = read_file(disk, &dir.join(FILE)).ok()?;
-    bytes.starts_with(MAGIC).then(|| Identity::decode(bytes).ok()).flatten()
+    if bytes.starts_with(MAGIC) { Identity::decode(bytes).ok() } else { None }
 }
 
-/// Locks `dir` and reads its identity. A new or empty directory gets one with `name`. So does one
-/// whose node has only waited for a cluster so far.
+/// Locks `dir` and reads its identity. Creates a new identity if the directory is new or empty, or
+/// if `name` or `engine` has changed before the node ever joined or agreed to bootstrap a cluster.
 ///
 /// # Errors
 /// [`IdentityError`].
@@ -332,34 +344,34 @@ pub fn open(
         _ => failed(source),
     })?;
     let files = disk.list(dir).map_err(failed)?;
-    let known = files.iter().any(|file| file == FILE);
+    let has_identity = files.iter().any(|file| file == FILE);
     let ours = |file: &String| file == LOCK || file == "lost+found/" || file.ends_with(".tmp");
     // Check for a log first: the advice to use an empty directory could make an operator delete a
     // node's data.
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;
-    let lost = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
-    if !known && has_log {
-        return Err(lost("it is missing, although there is a log"));
+    let damaged = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
+    if !has_identity && has_log {
+        return Err(damaged("it is missing, although there is a log"));
     }
-    if !known && !files.iter().all(ours) {
+    if !has_identity && !files.iter().all(ours) {
         return Err(IdentityError::Foreign { dir: text });
     }
     let lock = disk.lock(&dir.join(LOCK)).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => IdentityError::Locked { dir: text.clone() },
         _ => failed(source),
     })?;
-    let begin = || {
+    let create = || {
         let instance = rng.next_u64() | 1;
         let identity = Identity { name: name.to_owned(), instance, engine, ..Identity::default() };
         identity.save(disk, dir).map_err(failed).map(|()| identity)
     };
-    if !known {
-        return Ok((begin()?, lock));
+    if !has_identity {
+        return Ok((create()?, lock));
     }
     let bytes = read_file(disk, &dir.join(FILE)).map_err(failed)?;
     if !bytes.starts_with(MAGIC) && has_log {
         let length = bytes.len();
-        return Err(lost(&format!(
+        return Err(damaged(&format!(
             "its {length} bytes do not begin as they should, although there is a log"
         )));
     }
@@ -378,19 +390,19 @@ pub fn open(
         };
         IdentityError::Damaged { dir: text.clone(), what }
     })?;
-    // A node that has only waited has promised nothing, so it may change its name or engine. It
-    // gets a new instance, so that nobody mistakes it for the old node.
-    let has_only_waited = identity.cluster.0 == 0 && identity.pledge.0 == 0 && !identity.removed;
-    if has_only_waited && (identity.name != name || identity.engine != engine) {
-        return Ok((begin()?, lock));
+    // A node that has never joined or agreed to bootstrap a cluster may change its name or engine.
+    // It gets a new instance ID, so that peers do not mistake it for the old node.
+    let never_joined = identity.cluster.0 == 0 && identity.pledge.0 == 0 && !identity.removed;
+    if never_joined && (identity.name != name || identity.engine != engine) {
+        return Ok((create()?, lock));
     }
     if identity.name != name {
-        let (found, asked) = (identity.name, name.to_owned());
-        return Err(IdentityError::OtherName { dir: text, found, asked });
+        let found = identity.name;
+        return Err(IdentityError::OtherName { dir: text, found, asked: name.to_owned() });
     }
     if identity.engine != engine {
-        let (found, asked) = (identity.engine, engine);
-        return Err(IdentityError::OtherEngine { dir: text, found, asked });
+        let found = identity.engine;
+        return Err(IdentityError::OtherEngine { dir: text, found, asked: engine });
     }
     Ok((identity, lock))
 }

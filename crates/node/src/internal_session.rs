@@ -1,20 +1,23 @@
-//! A session of the node itself, with one command at a time. Such a command gets what a client's
-//! gets: budgets, lanes, the read barrier, and the check of the cluster's format.
+//! Executes commands that the node issues itself, one at a time. They take the same path as client
+//! commands, including resource budgets, worker threads, the read barrier and the cluster format
+//! check.
 
 use std::task::{Context, Poll, Waker};
 
 use quorate_api::{Answer, CommandId, Consistency, OwnedArgs, OwnedCall, command};
 use quorate_replica::{Pipeline, Replica};
 
-/// A call of a command whose arguments are `numbers`.
+/// Builds a linearizable call of the command `id` with `numbers` as its arguments.
 pub(crate) fn call(id: CommandId, numbers: &[u64]) -> OwnedCall {
     let spec = command::spec(id);
     let words = std::iter::once(spec.name.to_owned()).chain(numbers.iter().map(u64::to_string));
-    let (args, consistency) = (OwnedArgs::new(words), Consistency::Linearizable);
+    let args = OwnedArgs::new(words);
+    let consistency = Consistency::Linearizable;
     OwnedCall { spec, db: 0, args, consistency, idempotency: None }
 }
 
-/// The command under way, and a note of what it is for.
+/// Holds at most one internal command in progress, with a context value that is returned with the
+/// reply.
 pub(crate) struct InternalSession<T>(Option<(Pipeline, T)>);
 
 impl<T> Default for InternalSession<T> {
@@ -28,14 +31,15 @@ impl<T> InternalSession<T> {
         self.0.is_none()
     }
 
-    pub(crate) fn begin(&mut self, replica: &mut Replica, call: &OwnedCall, note: T) {
+    pub(crate) fn begin(&mut self, replica: &mut Replica, call: &OwnedCall, context: T) {
         assert!(self.is_idle(), "one command at a time");
         let session = replica.open_session();
         replica.submit(&session, &call.as_call());
-        self.0 = Some((session, note));
+        self.0 = Some((session, context));
     }
 
-    /// The answer, if it has arrived. No waker is needed, because the loop itself produces answers.
+    /// Returns the reply and its context, if the command has completed. No waker is needed, because
+    /// the event loop that calls this also produces the replies.
     pub(crate) fn take(&mut self, replica: &mut Replica) -> Option<(Answer, T)> {
         let mut cx = Context::from_waker(Waker::noop());
         let Poll::Ready((answer, load)) = self.0.as_ref()?.0.poll_weighed(&mut cx) else {
@@ -45,6 +49,6 @@ impl<T> InternalSession<T> {
             drop(load);
             replica.memory_freed();
         }
-        self.0.take().map(|(_, note)| (answer, note))
+        self.0.take().map(|(_, context)| (answer, context))
     }
 }

@@ -1,9 +1,12 @@
-//! One process in its cluster: who it is, whom it knows, and the loop that drives its replica.
+//! Runs one member of a Raft group: its identity, its peers, and the event loop that drives its
+//! replica. In a sharded cluster, a process runs one [`Node`] for the root group and one for each
+//! local shard.
 //!
-//! `driver` runs the loop and owns the parts. `open` reads a data directory, `membership` changes
-//! the members, `requests` serves operators, and `health` decides who is fit to lead. The crate
-//! `replica` handles commands. A node has one thread, and blocking work runs on lanes. It never
-//! parses a client's bytes.
+//! `driver` runs the event loop and owns all components. `open` reads the data directory,
+//! `membership` changes the members, `requests` serves administrative requests, and `health`
+//! decides which members are eligible for leadership. The crate `replica` executes commands. A
+//! [`Node`] runs on one thread, and sends blocking work to worker threads (`Lane`). This crate
+//! never parses a client protocol.
 
 mod admission;
 mod archive;

@@ -1,8 +1,8 @@
-//! Loads the memory engine's snapshot at start, while other tasks of the thread go on.
+//! Loads the memory engine's snapshot at startup without blocking other tasks on the node's thread.
 //!
-//! A lane reads and checks the file. The node's own thread builds the state, because the allocator
-//! keeps memory by thread: a state that a lane has built gets no huge pages, and what the node
-//! later frees of it can't be used for new keys.
+//! A worker thread reads and verifies the file, but the node's thread builds the state, because the
+//! allocator manages memory per thread. State built on a worker thread would get no huge pages, and
+//! memory freed from that state could not be reused for new keys.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,22 +18,23 @@ use crate::config::Config;
 use crate::open::{self, Loaded, Opened};
 use crate::start_error::StartError;
 
-/// Chunks that are read at a time. Loading them takes about as long as a turn of the node.
-const CHUNKS: usize = 4;
+/// The number of snapshot chunks per batch. Loading a batch takes about as long as one event loop
+/// iteration.
+const CHUNKS_PER_BATCH: usize = 4;
 
-/// As [`open::read`], but without blocking the thread.
+/// Opens the data directory and loads its state like [`open::read`], without blocking the thread.
 pub(crate) async fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
     let lane = env.tasks.lane("start");
-    let look = |config, damage| {
+    let open_directory = |config, damage| {
         let env = env.clone();
-        run(&*lane, move || open::look(&env, config, damage))
+        run(&*lane, move || open::open_directory(&env, config, damage))
     };
-    let mut opened = look(config, None).await??;
+    let mut opened = open_directory(config, None).await??;
     let Some((file, loading)) = opened.take_snapshot() else { return Ok(opened) };
     let restored = load(env, &*lane, file, loading).await?;
     match opened.with_snapshot(restored)? {
-        Loaded::Whole(opened) => Ok(*opened),
-        Loaded::Damaged(config, what) => look(*config, Some(what)).await?,
+        Loaded::Intact(opened) => Ok(*opened),
+        Loaded::Damaged(config, what) => open_directory(*config, Some(what)).await?,
     }
 }
 
@@ -43,32 +44,32 @@ async fn load(
     file: SnapshotReader,
     mut loading: Loading,
 ) -> io::Result<Result<Restored, SnapshotError>> {
-    let read_on = |file| run(lane, move || read_chunks(file));
-    let mut next = read_on(file);
+    let read_next = |file| run(lane, move || read_chunks(file));
+    let mut next = read_next(file);
     loop {
         let (file, chunks) = match next.await? {
             Ok(read) => read,
             Err(error) => return Ok(Err(error)),
         };
         let mut feed = || chunks.iter().try_for_each(|chunk| loading.feed(chunk));
-        if chunks.len() < CHUNKS {
+        if chunks.len() < CHUNKS_PER_BATCH {
             return Ok(feed().and_then(|()| loading.finish(&file)));
         }
-        next = read_on(file);
+        next = read_next(file);
         if let Err(error) = feed() {
             return Ok(Err(error));
         }
-        let_others_run(env).await;
+        yield_now(env).await;
     }
 }
 
-/// Reads the next [`CHUNKS`] chunks, or fewer if the file ends.
+/// Reads the next [`CHUNKS_PER_BATCH`] snapshot chunks, or fewer at the end of the file.
 fn read_chunks(mut file: SnapshotReader) -> Result<(SnapshotReader, Vec<Bytes>), SnapshotError> {
-    let chunks = std::iter::from_fn(|| file.next_chunk().transpose()).take(CHUNKS);
+    let chunks = std::iter::from_fn(|| file.next_chunk().transpose()).take(CHUNKS_PER_BATCH);
     chunks.collect::<Result<_, _>>().map(|chunks| (file, chunks))
 }
 
-/// Starts `job` on `lane` at once.
+/// Submits `job` to the worker thread immediately, and returns a future for its result.
 fn run<T: Send + 'static, J: FnOnce() -> T + Send + 'static>(
     lane: &dyn Lane,
     job: J,
@@ -79,8 +80,8 @@ fn run<T: Send + 'static, J: FnOnce() -> T + Send + 'static>(
     async { result.await.map_err(|_| io::Error::other("reading the data back has panicked")) }
 }
 
-/// Yields once, because this thread also answers health checks and signals.
-async fn let_others_run(env: &Env) {
+/// Yields to other tasks once, because this thread also handles health checks and signals.
+async fn yield_now(env: &Env) {
     let mut has_waited = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_waited, true) {

@@ -1,4 +1,4 @@
-//! What this node knows about itself.
+//! Holds this node's environment, configuration and identity, which all components use.
 
 use quorate_api::backup::History;
 use quorate_consensus::peers::{NodeInfo, Sharding};
@@ -13,30 +13,32 @@ use crate::config::{Config, JoinMode};
 use crate::identity::Identity;
 use crate::join_status::JoinStatus;
 
-/// This node's surroundings, settings and identity.
+/// This node's environment (clock, disk and network), configuration and identity.
 pub(crate) struct LocalNode {
     pub(crate) env: Env,
     pub(crate) config: Config,
     pub(crate) identity: Identity,
-    /// Signals a new `identity`.
-    pub(crate) assumed: watch::Sender<()>,
+    /// Notifies subscribers when the node joins a cluster or its cluster becomes sharded.
+    pub(crate) identity_changed: watch::Sender<()>,
     pub(crate) join_status: JoinStatus,
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::Age,
-    /// In a shard: what the root on this machine has told.
+    /// The state copied from the root group's member on this node. Only used by shard members.
     pub(crate) of_root: RootState,
-    /// Held for as long as the node lives.
+    /// The lock on the data directory, held until the node is dropped.
     pub(crate) _lock: Box<dyn DirLock>,
 }
 
-/// What the member of a shard keeps of its root's reports.
+/// The state that a shard member copies from the root group's member on the same node.
 #[derive(Debug, Default)]
 pub(crate) struct RootState {
-    /// Only the root has a record of backups.
+    /// This shard's backup history, which only the root group stores.
     pub(crate) backups: History,
-    /// Only the root saves this, and tells its peers.
+    /// Whether a standby has taken over from this cluster. Only the root group's member persists
+    /// this and notifies its peers.
     pub(crate) is_taken_over: bool,
-    /// This member began as the learner of a split whose shard is now in the root's map.
+    /// Whether the split that created this member has finished, so that the new shard is in the
+    /// shard map.
     pub(crate) has_split_finished: bool,
 }
 
@@ -45,12 +47,12 @@ impl LocalNode {
         self.env.clock.now()
     }
 
-    /// As [`LocalNode::now`], including the time that the machine has slept.
+    /// Returns the monotonic time, including any time for which the host was suspended.
     pub(crate) fn boottime(&self) -> Mono {
         self.env.clock.boottime()
     }
 
-    /// How this node describes itself in handshakes.
+    /// Returns the description of this node that is sent in peer handshakes.
     pub(crate) fn info(&self, replica: &Replica) -> NodeInfo {
         NodeInfo {
             cluster: self.identity.cluster,
@@ -76,38 +78,40 @@ impl LocalNode {
         }
     }
 
-    /// True for the member of a shard.
+    /// Returns true if this member belongs to a shard rather than to the root group.
     pub(crate) fn is_shard(&self) -> bool {
         self.identity.shard != 0
     }
 
-    /// What is recorded of the scheduled backups.
+    /// Returns the recorded history of scheduled backups for this group.
     pub(crate) fn backup_history(&self, replica: &Replica) -> History {
         if self.is_shard() {
             return self.of_root.backups.clone();
         }
-        let cluster = Some(self.identity.cluster).filter(|cluster| cluster.0 != 0);
-        let cluster = cluster.map(|it| it.to_string()).unwrap_or_default();
+        let cluster = self.identity.cluster;
+        let cluster = if cluster.0 == 0 { String::new() } else { cluster.to_string() };
         History::of(&cluster, replica.keyspace().backups().1)
     }
 
     /// How many initial members this node expects, itself included; 0 if it is not bootstrapping.
     pub(crate) fn expected(&self) -> u64 {
         match self.config.entrance {
-            // A node that has lost its log is a member already.
+            // A node that has lost its log already belongs to a cluster, and must not bootstrap
+            // another.
             JoinMode::Expect(nodes) if self.identity.lost_node.0 == 0 => nodes as u64,
             _ => 0,
         }
     }
 
-    /// Uses `identity` from now on.
-    pub(crate) fn assume(&mut self, replica: &mut Replica, identity: Identity) {
+    /// Switches the node and its replica to `identity`, and notifies subscribers.
+    pub(crate) fn set_identity(&mut self, replica: &mut Replica, identity: Identity) {
         replica.belong_to(identity.cluster, identity.node);
         self.identity = identity;
-        self.assumed.send_replace(());
+        self.identity_changed.send_replace(());
     }
 
-    /// Whether this node can go on: an entry or a snapshot may have raised the format.
+    /// Returns `Stop` if this node does not support the cluster format, which a log entry or a
+    /// snapshot may have raised.
     pub(crate) fn stop_unless_format_known(&self, replica: &Replica) -> Result<(), Stop> {
         mismatch(replica.format(), self.config.formats).map_or(Ok(()), |why| Err(Stop(why)))
     }

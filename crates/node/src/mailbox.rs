@@ -1,4 +1,4 @@
-//! The channel on which all lanes of this node and its replica send their results.
+//! Delivers the results of jobs from the worker threads to the node's event loop.
 
 use std::io;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use tokio::sync::mpsc;
 
 use crate::identity::Identity;
 
-/// The result of a job.
+/// The result of a job that ran on a worker thread.
 pub(crate) enum Finished {
-    /// It is for the replica.
-    OfReplica(Report),
+    /// The result of a job that the replica submitted.
+    Replica(Report),
     IdentitySaved(Box<Identity>, io::Result<()>),
-    /// The verdict on this node's state is saved.
-    VerdictNoted(io::Result<()>),
-    /// The space on the volume.
+    /// The result of saving or clearing the verdict that this node's state has diverged.
+    VerdictSaved(io::Result<()>),
+    /// The result of measuring the free and used space on the data volume.
     Measured(io::Result<Measured>),
 }
 
@@ -35,19 +35,19 @@ impl Default for Mailbox {
 }
 
 impl Mailbox {
-    /// For the jobs of the replica.
-    pub(crate) fn of_replica(&self) -> Jobs {
+    /// Returns the handle through which the replica's jobs send their results to this mailbox.
+    pub(crate) fn replica_jobs(&self) -> Jobs {
         let sender = self.sender.clone();
-        // Once the node has gone, nobody needs the result.
-        Jobs::new(Arc::new(move |report| drop(sender.send(Finished::OfReplica(report)))))
+        // Sending fails only after the node has been dropped, when the result is no longer needed.
+        Jobs::new(Arc::new(move |report| drop(sender.send(Finished::Replica(report)))))
     }
 
-    /// For the node's own jobs.
+    /// Returns the handle through which the node's own jobs send their results to this mailbox.
     pub(crate) fn sender(&self) -> ResultSender {
         ResultSender(self.sender.clone())
     }
 
-    /// The next result.
+    /// Polls for the result of the next completed job.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Finished>> {
         self.finished.poll_recv(cx)
     }
@@ -57,7 +57,7 @@ impl Mailbox {
 pub(crate) struct ResultSender(mpsc::UnboundedSender<Finished>);
 
 impl ResultSender {
-    /// Does `job` on `lane`.
+    /// Runs `job` on the worker thread `lane`, and sends its result to the mailbox.
     pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Finished + Send + 'static) {
         let sender = self.0.clone();
         lane.submit(Box::new(move || drop(sender.send(job()))));

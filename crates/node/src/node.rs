@@ -1,4 +1,5 @@
-//! The public face of a member: start it, open sessions on it, hand it peers' connections, stop it.
+//! Provides the public interface of a member: starting it, opening sessions, serving peer
+//! connections and shutting down.
 
 mod settings;
 
@@ -41,7 +42,7 @@ use crate::start_error::StartError;
 use crate::status::status;
 use crate::watchers::stream::NodeStream;
 
-/// One member of a cluster, on one thread. Cheap to clone.
+/// A handle to one member of a Raft group. It is confined to one thread, and is cheap to clone.
 #[derive(Clone)]
 pub struct Node {
     pub(crate) driver: Rc<RefCell<Driver>>,
@@ -55,10 +56,10 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// A handover at shutdown takes an election at most.
-const HAND_OVER_TIME: Duration = Duration::from_secs(5);
+/// The time limit for a graceful shutdown. The leadership transfer takes at most one election.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a shutdown checks whether the node is drained.
-const WAIT_PAUSE: Duration = Duration::from_millis(2);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Node {
     /// Opens the data directory, and blocks until the data is read. The caller must then poll
@@ -70,7 +71,7 @@ impl Node {
         Self::start_observed(env, config, None)
     }
 
-    /// As [`Node::start`], while other tasks of this thread go on.
+    /// Starts a node like [`Node::start`], without blocking other tasks on this thread.
     ///
     /// # Errors
     /// [`StartError`].
@@ -78,7 +79,7 @@ impl Node {
         Self::start_async_observed(env, config, None).await
     }
 
-    /// As [`Node::start_async`], with an observer.
+    /// Starts a node like [`Node::start_async`], and attaches `observer` to its replica.
     ///
     /// # Errors
     /// [`StartError`].
@@ -87,10 +88,10 @@ impl Node {
         config: Config,
         observer: Option<Rc<dyn Observer>>,
     ) -> Result<Self, StartError> {
-        Self::of(env, load::read(env, config).await?, observer)
+        Self::from_opened(env, load::read(env, config).await?, observer)
     }
 
-    /// As [`Node::start`], with an observer.
+    /// Starts a node like [`Node::start`], and attaches `observer` to its replica.
     ///
     /// # Errors
     /// [`StartError`].
@@ -99,10 +100,10 @@ impl Node {
         config: Config,
         observer: Option<Rc<dyn Observer>>,
     ) -> Result<Self, StartError> {
-        Self::of(env, open::read(env, config)?, observer)
+        Self::from_opened(env, open::read(env, config)?, observer)
     }
 
-    fn of(
+    fn from_opened(
         env: &Env,
         opened: Opened,
         observer: Option<Rc<dyn Observer>>,
@@ -124,7 +125,7 @@ impl Node {
         Ok(Self { driver, peers, has_started: Rc::new(Cell::new(false)) })
     }
 
-    /// Runs until the node has to stop for good, and returns the reason.
+    /// Runs the event loop until the node stops permanently, and returns the reason.
     pub async fn run(&self) -> Stop {
         if !self.has_started.replace(true) {
             let env = self.driver.borrow().local.env.clone();
@@ -144,22 +145,22 @@ impl Node {
         poll_fn(|cx| self.driver.borrow_mut().poll_turn(cx, &mut tick)).await
     }
 
-    /// Calls `act` with the parts of this node.
+    /// Calls `act` with mutable access to this node's components.
     pub(crate) fn with<T>(&self, act: impl FnOnce(&mut Driver) -> T) -> T {
         act(&mut self.driver.borrow_mut())
     }
 
-    /// Serves a connection whose first bytes are a peer's. One on which a member passes on an HTTP
-    /// request is returned instead.
+    /// Serves an incoming connection that uses the peer protocol. If the peer opened the connection
+    /// to forward an HTTP request, returns the connection for the caller to serve.
     pub async fn serve_peer(&self, stream: Box<dyn Stream>) -> Option<Box<dyn Stream>> {
         let (hello, stream) = self.peers.serve(stream).await?;
         (hello.purpose == Purpose::Relay).then_some(stream)
     }
 
-    /// Opens a connection on which an HTTP request can be passed on to the member `name`.
+    /// Opens a connection for forwarding an HTTP request to the member `name`.
     ///
     /// # Errors
-    /// Why there is none, for people.
+    /// A human-readable reason why the connection failed.
     pub async fn relay_to(&self, name: &str) -> Result<Box<dyn Stream>, String> {
         self.dial_member(name, Purpose::Relay).await
     }
@@ -178,8 +179,8 @@ impl Node {
         self.peers.open(node, &addr, purpose).await
     }
 
-    /// Prepares for the end: hands leadership over, then waits for writes that are under way, and
-    /// for the archive.
+    /// Prepares for shutdown: transfers leadership, and waits for pending writes and archive
+    /// uploads.
     pub async fn drain(&self) {
         let (env, deadline, flushed) = {
             let driver = &mut *self.driver.borrow_mut();
@@ -192,7 +193,7 @@ impl Node {
             }
             driver.watchers.wake_all();
             let flushed = driver.replica.flush_before_the_end();
-            let deadline = driver.local.now() + HAND_OVER_TIME;
+            let deadline = driver.local.now() + DRAIN_TIMEOUT;
             if !driver.replica.group().is_some_and(Group::is_alone) {
                 driver.health.gossip.hand_over(&mut driver.replica);
             }
@@ -201,8 +202,8 @@ impl Node {
         };
         let mut asked_at = env.clock.now();
         while env.clock.now() < deadline && !self.is_drained(flushed) {
-            env.clock.sleep(WAIT_PAUSE).await;
-            // Raft gives a transfer up after an election timeout, so try again.
+            env.clock.sleep(DRAIN_POLL_INTERVAL).await;
+            // Raft aborts a leadership transfer after an election timeout, so retry the transfer.
             let driver = &mut *self.driver.borrow_mut();
             if env.clock.now().since(asked_at) > driver.local.config.pace.election_timeout() {
                 asked_at = env.clock.now();
@@ -212,17 +213,18 @@ impl Node {
         }
     }
 
-    /// Stops the member, and answers all requests that still wait.
+    /// Stops the member, and fails all pending requests.
     pub fn close(&self) {
         self.driver.borrow_mut().stop("shut down".to_owned());
     }
 
-    /// Submits a request that the leader must carry out.
+    /// Submits an administrative request for the leader to execute, and returns a receiver for the
+    /// result.
     pub(crate) fn ask_leader(&self, request: AdminRequest) -> oneshot::Receiver<Outcome> {
-        let (asker, answer) = oneshot::channel();
+        let (reply_sender, answer) = oneshot::channel();
         let Driver { local, replica, membership, health, requests, .. } =
             &mut *self.driver.borrow_mut();
-        requests.administer(local, replica, membership, health, request, asker);
+        requests.administer(local, replica, membership, health, request, reply_sender);
         answer
     }
 
@@ -292,7 +294,8 @@ impl Node {
             group.read_log(Index(index)).map_err(|error| Error::not_applied(error.to_string()))?;
         Ok(entry.map_or_else(
             || {
-                let (first, last) = (group.first(), group.last().0);
+                let first = group.first();
+                let last = group.last().0;
                 AdminReply::Refused(format!(
                     "entry {index} is not in the log, which holds {first} to {last}"
                 ))
@@ -343,8 +346,10 @@ impl Api for Node {
     }
 
     fn catch_up(&self) -> CatchingUp {
-        let (member, mut session) = (self.clone(), self.open());
-        // Any linearizable read will do. This one counts neither as a hit nor as a miss.
+        let member = self.clone();
+        let mut session = self.open();
+        // Any linearizable read works as a barrier. REVISIONS does not affect the keyspace hit and
+        // miss statistics.
         let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
         session.submit(read.as_call());
         Box::pin(async move {
@@ -356,7 +361,7 @@ impl Api for Node {
                     "this node is behind, and can't confirm a login: ask another node",
                 ));
             }
-            // Called for its side effect: asking for the roster brings it up to date.
+            // Called for its side effect: `roster` refreshes the cached ACL users.
             drop(member.roster());
             Ok(())
         })
@@ -402,9 +407,9 @@ impl Api for Node {
                 AdminRequest::Join { id, addr, place } => node.join_member(id, &addr, place).await,
                 AdminRequest::ReadLog { index } => node.read_log(index),
                 AdminRequest::ListLog { before, limit } => {
-                    let (asker, answer) = oneshot::channel();
-                    // The operator may have gone.
-                    let done = move |excerpt| drop(asker.send(excerpt));
+                    let (reply_sender, answer) = oneshot::channel();
+                    // Ignore a failed send, because the client may have disconnected.
+                    let done = move |excerpt| drop(reply_sender.send(excerpt));
                     node.driver.borrow().replica.list_log(before, limit, done);
                     let stopped = |_| Err(Error::not_applied("the node stopped"));
                     answer.await.unwrap_or_else(stopped).map(AdminReply::Log)
@@ -422,9 +427,14 @@ impl Api for Node {
                     node.wait_for_replicas(index, replicas, timeout_ms).await,
                 )),
                 AdminRequest::Events { after } => {
-                    let (asker, answer) = oneshot::channel();
+                    let (reply_sender, answer) = oneshot::channel();
                     node.with(|driver| {
-                        driver.events.read_events(&driver.local, &driver.replica, after, asker);
+                        driver.events.read_events(
+                            &driver.local,
+                            &driver.replica,
+                            after,
+                            reply_sender,
+                        );
                     });
                     answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped")))
                 }

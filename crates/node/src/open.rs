@@ -1,8 +1,8 @@
-//! Reads and checks the data directory at start.
+//! Reads and verifies the data directory at startup.
 //!
-//! The order is identity, snapshot, log, and then whether they fit together. A mismatch is damage.
-//! A damaged node gives up its number, keeps its name, and asks its peers for a new number and for
-//! the state. A node without peers refuses to start.
+//! The node reads its identity, log and snapshot, and treats any inconsistency between them as
+//! corruption. A node with corrupt data gives up its node ID, keeps its name, and asks its peers
+//! for a new ID and a copy of the state. If it has no peers, it refuses to start.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -37,24 +37,24 @@ use crate::pubsub::Hub;
 use crate::registration::Registration;
 use crate::requests::Requests;
 use crate::shards::directories;
-use crate::start::enter;
+use crate::start::start_or_bootstrap;
 use crate::start_error::StartError;
 use crate::take_over::{self, TakeOver};
 use crate::tracking::Tracking;
 use crate::volume::{self, Volume};
 use crate::watchers::Watchers;
 
-/// The log and the state that were found.
+/// The Raft log and the state machine data found in the data directory.
 struct DiskContents {
     log: Log,
     recovered: Recovered,
     restored: Option<Restored>,
-    /// A snapshot of which only the header was read.
+    /// A snapshot whose header has been read, but whose data has not been loaded yet.
     unread: Option<(SnapshotReader, Loading)>,
     volume: Measured,
 }
 
-/// A data directory that was read. Reading is the slow part of a start.
+/// A data directory that has been locked and read, which is the slow phase of startup.
 pub(crate) struct Opened {
     config: Config,
     identity: Identity,
@@ -63,43 +63,45 @@ pub(crate) struct Opened {
     store: SnapshotStore,
     verdict: Option<Verdict>,
     since: Mono,
-    /// The memory of the process before anything was read.
+    /// The resident memory of the process before any data was loaded.
     resident_bytes: Option<u64>,
 }
 
 /// The result of loading a snapshot.
 pub(crate) enum Loaded {
-    Whole(Box<Opened>),
-    /// The snapshot is damaged. The directory is closed, and must be opened again with this text as
-    /// `damage`.
+    Intact(Box<Opened>),
+    /// The snapshot is corrupt. The directory has been closed, and the caller must pass this
+    /// configuration and description to [`open_directory`].
     Damaged(Box<Config>, String),
 }
 
 impl Opened {
-    /// The snapshot that must be loaded before the node is built.
+    /// Takes the snapshot, if any, that the caller must load before building the node.
     pub(crate) fn take_snapshot(&mut self) -> Option<(SnapshotReader, Loading)> {
         self.found.unread.take()
     }
 
-    /// Takes the result of loading the snapshot.
+    /// Stores the state loaded from the snapshot, or closes the directory if the snapshot is
+    /// corrupt.
     pub(crate) fn with_snapshot(
         mut self,
         restored: Result<Restored, SnapshotError>,
     ) -> Result<Loaded, StartError> {
+        assert!(self.found.restored.is_none(), "a snapshot must not replace a restored state");
         match restored.map_err(|error| snapshot_failed(&error)) {
             Ok(restored) => {
                 self.found.restored = Some(restored);
-                Ok(Loaded::Whole(Box::new(self)))
+                Ok(Loaded::Intact(Box::new(self)))
             }
-            Err(Damaged::Yes(what)) => Ok(Loaded::Damaged(Box::new(self.config), what)),
-            Err(Damaged::Not(error)) => Err(error),
+            Err(ReadError::Corrupt(what)) => Ok(Loaded::Damaged(Box::new(self.config), what)),
+            Err(ReadError::Other(error)) => Err(error),
         }
     }
 }
 
-/// Opens the data directory and reads it back. Blocks.
+/// Opens the data directory and loads its state, with blocking I/O.
 pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
-    let mut opened = look(env, config, None)?;
+    let mut opened = open_directory(env, config, None)?;
     let Some((mut file, mut loading)) = opened.take_snapshot() else { return Ok(opened) };
     let load = || {
         while let Some(chunk) = file.next_chunk()? {
@@ -108,14 +110,15 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
         loading.finish(&file)
     };
     match opened.with_snapshot(load())? {
-        Loaded::Whole(opened) => Ok(*opened),
-        Loaded::Damaged(config, what) => look(env, *config, Some(what)),
+        Loaded::Intact(opened) => Ok(*opened),
+        Loaded::Damaged(config, what) => open_directory(env, *config, Some(what)),
     }
 }
 
-/// As [`read`], but does not load a snapshot's content. If `damage` describes what an earlier
-/// attempt found in the snapshot, the state is set aside and no snapshot is left to load.
-pub(crate) fn look(
+/// Opens the data directory without loading the snapshot's data. `damage` describes snapshot
+/// corruption found by an earlier attempt. If it is set, the data files are moved aside, and no
+/// snapshot remains to be loaded.
+pub(crate) fn open_directory(
     env: &Env,
     mut config: Config,
     damage: Option<String>,
@@ -123,8 +126,9 @@ pub(crate) fn look(
     let dir = config.data_dir.clone();
     let (mut identity, lock) =
         identity::open(&*env.disk, &*env.rng, &dir, &config.id, config.cellar.kind())?;
-    directories::fit(&*env.disk, &mut config, &mut identity)?;
-    let (since, resident_bytes) = (env.clock.now(), env.tasks.usage().map(|it| it.resident_bytes));
+    directories::reconcile_config(&*env.disk, &mut config, &mut identity)?;
+    let since = env.clock.now();
+    let resident_bytes = env.tasks.usage().map(|it| it.resident_bytes);
     if env.disk.is_in_memory(&dir) {
         tracing::warn!(
             dir = %dir.display(),
@@ -132,7 +136,7 @@ pub(crate) fn look(
              the power fails"
         );
     }
-    if let Some(why) = directory::unfinished(env, &dir) {
+    if let Some(why) = directory::interrupted_recovery(env, &dir) {
         return Err(StartError::Usage(why));
     }
     if let Some(by) = identity.taken_over_by {
@@ -149,22 +153,22 @@ pub(crate) fn look(
         verdict = None;
     }
     let found = match (damage, verdict) {
-        (Some(what), _) => Err(Damaged::Yes(what)),
+        (Some(what), _) => Err(ReadError::Corrupt(what)),
         (None, Some(Verdict::Outvoted)) if !identity.peers.is_empty() => {
-            Err(Damaged::Yes(OUTVOTED.to_owned()))
+            Err(ReadError::Corrupt(OUTVOTED.to_owned()))
         }
-        _ => find(env, &config, &identity),
+        _ => read_contents(env, &config, &identity),
     };
     let found = match found {
         Ok(found) => found,
-        Err(Damaged::Not(error)) => return Err(error),
-        Err(Damaged::Yes(what)) => {
+        Err(ReadError::Other(error)) => return Err(error),
+        Err(ReadError::Corrupt(what)) => {
             set_aside(env, &dir, &mut identity, &what)?;
             Verdict::forget(&*env.disk, &dir)?;
             verdict = None;
-            find(env, &config, &identity).map_err(|error| match error {
-                Damaged::Not(error) => error,
-                Damaged::Yes(what) => StartError::AloneWithDamage(what),
+            read_contents(env, &config, &identity).map_err(|error| match error {
+                ReadError::Other(error) => error,
+                ReadError::Corrupt(what) => StartError::AloneWithDamage(what),
             })?
         }
     };
@@ -173,7 +177,7 @@ pub(crate) fn look(
     Ok(Opened { config, identity, lock, found, store, verdict, since, resident_bytes })
 }
 
-/// Builds the member that was read back, not yet linked to any other.
+/// Builds a member from an opened data directory. The member has no peer connections yet.
 pub(crate) fn build(
     env: &Env,
     opened: Opened,
@@ -192,41 +196,54 @@ pub(crate) fn build(
         driver.replica.observe(observer);
     }
     driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
-    enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
+    start_or_bootstrap(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
     driver.registration.follow_layout(&mut driver.local, &driver.replica);
     driver.replica.await_learners(true);
     driver.health.split_brain.begin(&driver.local, &mut driver.replica);
     Ok(driver)
 }
 
-/// Whether an error means that stored data is damaged.
-enum Damaged {
-    Yes(String),
-    Not(StartError),
+/// A failure to read the data directory. Only corruption causes the data files to be moved aside.
+enum ReadError {
+    Corrupt(String),
+    Other(StartError),
 }
 
-fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents, Damaged> {
+fn read_contents(
+    env: &Env,
+    config: &Config,
+    identity: &Identity,
+) -> Result<DiskContents, ReadError> {
     let dir = &config.data_dir;
-    let there = |path: &Path| env.disk.exists(path).map_err(|error| Damaged::Not(error.into()));
-    let (log, manifest) = (dir.join("log"), dir.join("log").join("manifest"));
-    if identity.node.0 != 0 && !there(&manifest)? {
+    let exists =
+        |path: &Path| env.disk.exists(path).map_err(|error| ReadError::Other(error.into()));
+    let log = dir.join("log");
+    let manifest = dir.join("log").join("manifest");
+    if identity.node.0 != 0 && !exists(&manifest)? {
         let gone =
             if env.disk.list(&log).is_ok_and(|files| !files.is_empty()) { manifest } else { log };
-        return Err(Damaged::Yes(format!("{} is gone", gone.display())));
+        return Err(ReadError::Corrupt(format!("{} is gone", gone.display())));
     }
-    let (segment_bytes, share) = (config.segment_bytes, config.share);
+    let segment_bytes = config.segment_bytes;
+    let share = config.share;
     let settings = LogConfig { segment_bytes, share, ..LogConfig::default() };
-    let volume = volume::measure(&*env.disk, dir).map_err(|error| Damaged::Not(error.into()))?;
+    let volume =
+        volume::measure(&*env.disk, dir).map_err(|error| ReadError::Other(error.into()))?;
     let volume = Measured { free: volume.free / u64::from(share.members()), ..volume };
     let settings = LogConfig {
         reserve_bytes: settings.reserve_bytes.min(config.segment_bytes / 8),
         ..settings
     };
-    let not = |error: SnapshotError| Damaged::Not(StartError::Snapshot(error.to_string()));
+    let unreadable =
+        |error: SnapshotError| ReadError::Other(StartError::Snapshot(error.to_string()));
     let store =
-        SnapshotStore::open(env.disk.clone(), &dir.join("snapshots"), GROUP).map_err(not)?;
+        SnapshotStore::open(env.disk.clone(), &dir.join("snapshots"), GROUP).map_err(unreadable)?;
     let (mut log, recovered) = open_log(env, config, identity, settings).map_err(|error| {
-        if error.is_damage() { Damaged::Yes(error.to_string()) } else { Damaged::Not(error.into()) }
+        if error.is_damage() {
+            ReadError::Corrupt(error.to_string())
+        } else {
+            ReadError::Other(error.into())
+        }
     })?;
     log.keep_within(volume.bytes());
     for cut in &recovered.cuts {
@@ -235,20 +252,22 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
             "end of the log"
         );
     }
-    let (mut restored, mut unread) = (None, None);
+    let mut restored = None;
+    let mut unread = None;
     if config.cellar.kind() == EngineKind::Disk {
         restored = find_state(config, &log)?;
-    } else if let Some(index) = store.newest().map_err(not)? {
+    } else if let Some(index) = store.newest().map_err(unreadable)? {
         let path = store.path(index);
         let file = store.reader(&path).map_err(|error| snapshot_failed(&error))?;
         let engine = config.cellar.fresh(&dir.join(ENGINE_DIR));
         unread = Some((file, Loading::new(&path, engine.map_err(|error| engine_failed(&error))?)));
     }
-    let marks = (restored.as_ref().map(|it| &it.mark), unread.as_ref().map(|it| it.0.mark()));
-    let have = marks.0.or(marks.1).map_or(Index(0), |mark| mark.index);
+    let restored_mark = restored.as_ref().map(|state| &state.mark);
+    let snapshot_mark = unread.as_ref().map(|(file, _)| file.mark());
+    let have = restored_mark.or(snapshot_mark).map_or(Index(0), |mark| mark.index);
     let (purged, _) = log.purged(GROUP);
     if have < purged {
-        return Err(Damaged::Yes(format!(
+        return Err(ReadError::Corrupt(format!(
             "the log begins after entry {purged}, but the newest state ends at {have}"
         )));
     }
@@ -263,12 +282,12 @@ fn open_log(
     settings: LogConfig,
 ) -> Result<(Log, Recovered), LogError> {
     let engine = config.data_dir.join(ENGINE_DIR);
-    let is_ahead = identity.node.0 != 0 && config.cellar.kind() == EngineKind::Disk;
-    if is_ahead {
+    let opens_in_background = identity.node.0 != 0 && config.cellar.kind() == EngineKind::Disk;
+    if opens_in_background {
         config.cellar.open_ahead(&engine);
     }
     let opened = Log::open(env, &config.data_dir.join("log"), settings);
-    if opened.is_err() && is_ahead {
+    if opened.is_err() && opens_in_background {
         // Wait for the engine to open, and close it: its files may be moved aside next. Its errors
         // can be ignored here, because they will be found again.
         drop(config.cellar.open(&engine));
@@ -276,27 +295,28 @@ fn open_log(
     opened
 }
 
-fn snapshot_failed(error: &SnapshotError) -> Damaged {
+fn snapshot_failed(error: &SnapshotError) -> ReadError {
     match error {
-        SnapshotError::Damage { .. } => Damaged::Yes(error.to_string()),
-        // Nothing is wrong with the bytes: another version, or a device that may recover.
+        SnapshotError::Damage { .. } => ReadError::Corrupt(error.to_string()),
+        // An unsupported version or a possibly transient I/O error does not mean that the data is
+        // corrupt.
         SnapshotError::Io { .. } | SnapshotError::Version { .. } => {
-            Damaged::Not(StartError::Snapshot(error.to_string()))
+            ReadError::Other(StartError::Snapshot(error.to_string()))
         }
     }
 }
 
-fn engine_failed(error: &EngineError) -> Damaged {
+fn engine_failed(error: &EngineError) -> ReadError {
     match error {
-        EngineError::Damage(_) => Damaged::Yes(error.to_string()),
+        EngineError::Damage(_) => ReadError::Corrupt(error.to_string()),
         EngineError::Io(_) | EngineError::Deferred(_) => {
-            Damaged::Not(StartError::Snapshot(error.to_string()))
+            ReadError::Other(StartError::Snapshot(error.to_string()))
         }
     }
 }
 
-/// The state that the engine has kept.
-fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, Damaged> {
+/// Opens the disk engine, and returns its persisted state, if any.
+fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, ReadError> {
     let opened = config
         .cellar
         .open(&config.data_dir.join(ENGINE_DIR))
@@ -304,10 +324,10 @@ fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, Damaged> {
     opened.map(|engine| stand(engine, log)).transpose().map_err(|error| engine_failed(&error))
 }
 
-/// Finds the place in `log` of the state that a disk engine has kept.
+/// Restores the state that a disk engine has persisted, and determines its index and term in `log`.
 ///
 /// # Errors
-/// The engine failed, or they don't fit together, which is damage.
+/// The engine failed, or its state is inconsistent with the log, which is reported as corruption.
 pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError> {
     let sealed = snapshots::place_of(engine.note())
         .map_err(|_| EngineError::Damage("the mark of its state is malformed".to_owned()))?;
@@ -330,8 +350,8 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
     Ok(Restored { mark, keyspace: machine.into_keyspace(), bytes: 0 })
 }
 
-/// Moves damaged files aside for an investigation. The node gives up its number, because it may
-/// have lost what it acknowledged under it.
+/// Moves corrupt data files aside for investigation. The node gives up its node ID, because it may
+/// have lost entries that it acknowledged under that ID.
 fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Result<(), StartError> {
     if identity.peers.is_empty() {
         return Err(StartError::AloneWithDamage(what.to_owned()));
@@ -340,8 +360,8 @@ fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Resu
         what,
         "damage found; this node gives up its vote and fetches its state from its peers"
     );
-    // Save the identity before moving the files. After a crash the node then has no number, rather
-    // than a number and an empty log.
+    // Order matters: save the identity before moving the files. A crash then leaves a node without
+    // an ID, rather than a member with an empty log.
     if identity.node.0 != 0 {
         identity.lost_node = identity.node;
         identity.node = NodeId(0);
@@ -350,8 +370,9 @@ fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Resu
     move_aside(env, dir, identity)
 }
 
-/// The place for damaged files. It is unique, because a node number is never used again.
-fn place_aside(dir: &Path, name: &str, identity: &Identity) -> PathBuf {
+/// Returns the path to which the corrupt subdirectory `name` is moved. The path is unique, because
+/// node IDs are never reused.
+fn quarantine_path(dir: &Path, name: &str, identity: &Identity) -> PathBuf {
     let mark = identity.cluster.0.wrapping_add(identity.lost_node.0);
     dir.join(format!("{name}.damaged-{mark:016x}"))
 }
@@ -359,7 +380,8 @@ fn place_aside(dir: &Path, name: &str, identity: &Identity) -> PathBuf {
 fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartError> {
     // Order matters: the log comes last, because it marks the move as complete.
     for name in [ENGINE_DIR, "snapshots", "log"] {
-        let (from, mut to) = (dir.join(name), place_aside(dir, name, identity));
+        let from = dir.join(name);
+        let mut to = quarantine_path(dir, name, identity);
         if env.disk.exists(&to)? {
             to.as_mut_os_string().push(format!("-{:016x}", env.rng.next_u64()));
         }
@@ -367,7 +389,7 @@ fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartErr
             env.disk.rename(&from, &to)?;
         }
     }
-    let log = place_aside(dir, "log", identity);
+    let log = quarantine_path(dir, "log", identity);
     if !env.disk.exists(&log)? {
         env.disk.create_dir_all(&log)?;
     }
@@ -375,13 +397,13 @@ fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartErr
     Ok(())
 }
 
-/// A node without a number has no state. This clears what a crash has left during a bootstrap, or
-/// while damaged files were moved aside.
+/// Clears the log and snapshots of a node that has no node ID, and therefore must have no state. A
+/// crash can leave such files during a bootstrap, or while corrupt files are being moved aside.
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn clear_away(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartError> {
-    if identity.lost_node.0 != 0 && !env.disk.exists(&place_aside(dir, "log", identity))? {
+    if identity.lost_node.0 != 0 && !env.disk.exists(&quarantine_path(dir, "log", identity))? {
         return move_aside(env, dir, identity);
     }
     for name in ["snapshots", "log"] {
@@ -397,10 +419,10 @@ pub fn clear_away(env: &Env, dir: &Path, identity: &Identity) -> Result<(), Star
     Ok(())
 }
 
-/// As [`clear_away`], for the files of the engine.
+/// Deletes leftover storage engine files of a node that has no node ID. See also [`clear_away`].
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
     let engine = config.data_dir.join(ENGINE_DIR);
     if env.disk.exists(&engine)? {
@@ -415,7 +437,8 @@ pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The state that was found, with its place in the log; otherwise an empty state.
+/// Returns the restored state machine and its log position, or an empty state machine if nothing
+/// was restored.
 fn machine(
     config: &Config,
     restored: Option<Restored>,
@@ -450,7 +473,7 @@ fn assemble(
     let log = Rc::new(RefCell::new(log));
     let start = Start {
         id: GROUP,
-        settings: config.of_replica(),
+        settings: config.replica_settings(),
         cluster: identity.cluster,
         node: identity.node,
         name: identity.name.clone(),
@@ -467,15 +490,15 @@ fn assemble(
         volume,
         verdict,
     };
-    let mut replica = Replica::new(env, start, mailbox.of_replica());
+    let mut replica = Replica::new(env, start, mailbox.replica_jobs());
     let mut health = Health::default();
-    health.archive.follow(config.backups.as_ref(), &mut replica);
+    health.archive.set_schedule(config.backups.as_ref(), &mut replica);
     health.gossip.update_replica(&mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);
     let watchers = Watchers::new(config.history_time, config.watch_progress_interval);
     let local = LocalNode {
-        assumed: tokio::sync::watch::Sender::new(()),
+        identity_changed: tokio::sync::watch::Sender::new(()),
         env: env.clone(),
         config,
         identity,

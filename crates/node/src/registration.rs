@@ -1,8 +1,8 @@
-//! Saves this node's identity while the node runs: on a lane, in order.
+//! Saves changes to the identity file while the node runs. A worker thread writes them in order.
 //!
-//! An identity counts only when it is durable. A node that was given a number answers nobody until
-//! the file has it. Nobody waits for the peers' addresses to be saved: they are needed only if the
-//! log is damaged.
+//! A new node ID only takes effect once it is durable, so a joining node does not respond to the
+//! handshake until the file is saved. Nothing waits for peer addresses to be saved, because they
+//! are only needed after log corruption.
 
 use std::io;
 use std::time::Duration;
@@ -22,29 +22,32 @@ use crate::outcome::NOT_THAT_NODE;
 use crate::shards::directories::{self, Role};
 use crate::start::start_group;
 
-/// How long to wait after a failed save (a full disk) before the next attempt.
-const RETRY: Duration = Duration::from_secs(5);
+/// The delay before retrying a failed save of the identity file, for example on a full disk.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// How long a removed node keeps running.
 pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
-/// How long a node tries to save that it has ended, if the disk is full or slow.
-const END_SAVE_MAX: Duration = Duration::from_secs(15);
+/// How long a node tries to persist its removal or its cluster's takeover before it stops anyway,
+/// for example on a full or slow disk.
+const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Resolves when this node has become a member, or with the reason why it could not.
 pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
 
-/// Saves that are under way.
+/// Tracks the pending writes of this node's identity file.
 pub(crate) struct Registration {
     lane: Box<dyn Lane>,
     /// Handshakes that wait for this node to become a member.
     callers: Vec<oneshot::Sender<Result<(), String>>>,
     failed_at: Option<Mono>,
-    /// The file says that this node never starts again.
+    /// Whether the identity file records a removal or takeover, which prevents the node from
+    /// starting again.
     is_end_saved: bool,
     /// When this node was removed from the cluster.
     removed_at: Option<Mono>,
-    /// Waits for a pledge that is being saved.
+    /// Notifies the bootstrap task when saving this node's agreement to bootstrap a cluster has
+    /// succeeded or failed.
     pledging: Option<oneshot::Sender<()>>,
     results: ResultSender,
 }
@@ -62,12 +65,13 @@ impl Registration {
         }
     }
 
-    /// Whether this node is about to become a member.
+    /// Returns true while this node is saving the identity that makes it a member.
     pub(crate) fn is_under_way(&self) -> bool {
         !self.callers.is_empty()
     }
 
-    /// A member of the cluster gives this waiting node its number.
+    /// Accepts the node ID that a cluster member assigns to this joining node in `hello`, and
+    /// starts to save the new identity.
     pub(crate) fn become_member(
         &mut self,
         local: &LocalNode,
@@ -82,10 +86,10 @@ impl Registration {
         }
         let shards = hello.info.sharding.shards();
         directories::check_number(shards, local.config.sharding)?;
-        let under_way = !self.callers.is_empty();
+        let is_saving = !self.callers.is_empty();
         let (caller, registered) = oneshot::channel();
         self.callers.push(caller);
-        if !under_way {
+        if !is_saving {
             let mut identity = local.identity.clone();
             identity.cluster = local.cluster_when_added(&hello.info);
             identity.node = hello.to;
@@ -97,7 +101,7 @@ impl Registration {
         Ok(registered)
     }
 
-    /// Notes the others' addresses.
+    /// Saves the other members' peer addresses in the identity file, if they have changed.
     pub(crate) fn remember_peers(&self, local: &mut LocalNode, replica: &Replica) {
         let own = local.identity.node;
         let others = replica.members().iter().filter(|(node, _)| *node != own);
@@ -109,20 +113,22 @@ impl Registration {
         }
     }
 
-    /// Makes this process a machine, once its root has planned the first split. The split makes the
-    /// directory of its shard.
+    /// Marks this node's identity as sharded once the root group has planned the first split. The
+    /// split itself creates the new shard's directory.
     pub(crate) fn follow_layout(&self, local: &mut LocalNode, replica: &Replica) {
         let is_new = replica.layout().is_some() && !local.identity.has_shards();
         if is_new && local.identity.node.0 != 0 && local.config.sharding != Sharding::Unsupported {
             local.identity.shards = 1;
             self.save(local, local.identity.clone());
-            local.assumed.send_replace(());
+            local.identity_changed.send_replace(());
         }
     }
 
     fn save(&self, local: &LocalNode, identity: Identity) {
-        let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
-        // The others may have bootstrapped without waiting for this node.
+        let disk = local.env.disk.clone();
+        let dir = local.config.data_dir.clone();
+        // A node that agreed to bootstrap is an initial member, even if the other nodes have
+        // bootstrapped first and are now adding it.
         let is_initial = local.identity.cluster.0 == 0 && local.identity.pledge.0 != 0;
         let role = if is_initial { Role::Initial } else { Role::Other };
         self.results.run(&*self.lane, move || {
@@ -131,18 +137,20 @@ impl Registration {
         });
     }
 
-    /// Saves or removes the verdict on this node's state, after all earlier saves.
-    pub(crate) fn note_verdict(&self, local: &LocalNode, verdict: Option<Verdict>) {
-        let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
+    /// Saves or clears the verdict that this node's state has diverged, after all earlier writes of
+    /// the identity file.
+    pub(crate) fn save_verdict(&self, local: &LocalNode, verdict: Option<Verdict>) {
+        let disk = local.env.disk.clone();
+        let dir = local.config.data_dir.clone();
         self.results.run(&*self.lane, move || {
-            Finished::VerdictNoted(match verdict {
+            Finished::VerdictSaved(match verdict {
                 Some(verdict) => verdict.note(&*disk, &dir),
                 None => Verdict::forget(&*disk, &dir),
             })
         });
     }
 
-    /// Takes the result of a save.
+    /// Handles the result of writing the identity file.
     pub(crate) fn identity_saved(
         &mut self,
         local: &mut LocalNode,
@@ -175,7 +183,7 @@ impl Registration {
         identity: Identity,
         saved: io::Result<()>,
     ) {
-        let begun = saved
+        let result = saved
             .map_err(|error| {
                 format!(
                     "this node can't write its identity: \
@@ -187,27 +195,27 @@ impl Registration {
                     cluster = %identity.cluster, node = identity.node.0,
                     "added to the cluster"
                 );
-                // The node may have heard of its end during the save.
+                // Preserve a removal or takeover that the node learned of during the save.
                 let Identity { removed, taken_over_by, .. } = local.identity;
-                local.assume(replica, Identity { removed, taken_over_by, ..identity });
+                local.set_identity(replica, Identity { removed, taken_over_by, ..identity });
                 start_group(local, replica, addresses, local.now()).map_err(|stop| stop.0)
             });
         for caller in std::mem::take(&mut self.callers) {
             // The caller may have timed out.
-            drop(caller.send(begun.clone()));
+            drop(caller.send(result.clone()));
         }
     }
 
-    /// On each tick: repeats a save that has failed.
+    /// Retries a failed save of the identity file once the retry delay has elapsed.
     pub(crate) fn on_tick(&mut self, local: &LocalNode) {
-        let due = |at: Mono| local.now().since(at) > RETRY;
+        let due = |at: Mono| local.now().since(at) > RETRY_DELAY;
         if self.failed_at.is_some_and(due) {
             self.failed_at = None;
             self.save(local, local.identity.clone());
         }
     }
 
-    /// Checks that this node has not pledged to a cluster other than `cluster`.
+    /// Checks that this node has not agreed to bootstrap a cluster other than `cluster`.
     fn check_pledge(&self, local: &LocalNode, cluster: ClusterId) -> Result<(), String> {
         if self.pledging.is_some() {
             return Err("this node is about to bootstrap a cluster; retry".to_owned());
@@ -222,7 +230,8 @@ impl Registration {
         Ok(())
     }
 
-    /// Saves the pledge. Resolves when the save has succeeded or failed.
+    /// Saves this node's pledge: its irrevocable agreement to bootstrap `cluster`. The receiver
+    /// resolves when the save has succeeded or failed.
     pub(crate) fn pledge(
         &mut self,
         local: &LocalNode,
@@ -238,7 +247,7 @@ impl Registration {
         on_disk
     }
 
-    /// Takes the result of saving a pledge.
+    /// Handles the result of saving this node's agreement to bootstrap a cluster.
     fn pledged(&mut self, local: &mut LocalNode, identity: &Identity, saved: io::Result<()>) {
         match saved {
             Ok(()) => local.identity.pledge = identity.pledge,
@@ -246,12 +255,14 @@ impl Registration {
                 a cluster"),
         }
         if let Some(saving) = self.pledging.take() {
-            // The waiting task reads the result from the identity. It may have gone.
+            // The bootstrap task reads the result from the identity. Ignore a failed send, because
+            // the task may have stopped waiting.
             saving.send(()).unwrap_or_default();
         }
     }
 
-    /// Saves the removal. After a restart there may be no member left to tell this node.
+    /// Persists this node's removal from the cluster, because after a restart no member may be left
+    /// to notify the node.
     pub(crate) fn was_removed(&mut self, local: &mut LocalNode) {
         self.removed_at.get_or_insert(local.env.clock.now());
         if !local.identity.removed {
@@ -260,28 +271,29 @@ impl Registration {
         }
     }
 
-    /// A removed node keeps running for a moment, so that the others learn that the entry is
-    /// committed.
-    pub(crate) fn leave_when_removed(&self, local: &LocalNode) -> Result<(), Stop> {
+    /// Returns `Stop` shortly after this node's removal. The delay lets the other members learn
+    /// that the removal is committed.
+    pub(crate) fn stop_if_removed(&self, local: &LocalNode) -> Result<(), Stop> {
         if self.removed_at.is_some_and(|at| self.may_end(local.now().since(at))) {
             return Err(Stop("this node was removed from the cluster".to_owned()));
         }
         Ok(())
     }
 
-    /// Saves that the cluster `by` has taken the place of this node's.
+    /// Persists that the cluster `by` has taken over from this node's cluster.
     pub(crate) fn was_taken_over(&self, local: &mut LocalNode, by: ClusterId) {
         local.identity.taken_over_by = Some(by);
         self.save(local, local.identity.clone());
     }
 
-    /// True when a node that has known of its end for `since` need not wait for the save any more.
-    pub(crate) fn may_end(&self, since: Duration) -> bool {
-        since > END_SAVE_MAX || (since > LINGER && self.is_end_saved)
+    /// Returns true if a node may stop, `elapsed` after learning of its removal or a takeover.
+    /// Either the change is saved and the grace period is over, or the save has timed out.
+    pub(crate) fn may_end(&self, elapsed: Duration) -> bool {
+        elapsed > FINAL_SAVE_TIMEOUT || (elapsed > LINGER && self.is_end_saved)
     }
 
-    /// A member says that this node was removed.
-    pub(crate) fn told_of_removal(&mut self, local: &mut LocalNode, from: NodeId) {
+    /// Handles a notice from the member `from` that this node was removed from the cluster.
+    pub(crate) fn on_removal_notice(&mut self, local: &mut LocalNode, from: NodeId) {
         tracing::info!(from = from.0, "notified of this node's removal");
         self.was_removed(local);
     }

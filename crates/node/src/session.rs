@@ -1,4 +1,4 @@
-//! One connection's session on a node.
+//! Implements the session through which a client connection submits commands to a node.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,27 +16,27 @@ use crate::driver::Driver;
 use crate::node::Node;
 use crate::tracking::tracker::NodeTracker;
 
-/// A session on a node.
+/// One client connection's command pipeline on this node.
 pub(crate) struct NodeSession {
     driver: Rc<RefCell<Driver>>,
     pipeline: Pipeline,
-    /// The blocked read, if there is one.
-    follow: Option<Follow>,
+    /// The client's blocking read command, such as XREAD BLOCK, if one is in progress.
+    blocked_read: Option<Follow>,
 }
 
 impl NodeSession {
     pub(crate) fn open(driver: &Rc<RefCell<Driver>>) -> Self {
         let pipeline = driver.borrow_mut().replica.open_for_client();
-        Self { driver: Rc::clone(driver), pipeline, follow: None }
+        Self { driver: Rc::clone(driver), pipeline, blocked_read: None }
     }
 }
 
 impl Session for NodeSession {
     fn submit(&mut self, call: Call<'_>) {
         let mut driver = self.driver.borrow_mut();
-        if call.spec.may_wait(call.args) && self.follow.is_none() {
-            self.follow = Follow::begin(&mut driver.replica, &self.pipeline, &call);
-            if self.follow.is_some() {
+        if call.spec.may_wait(call.args) && self.blocked_read.is_none() {
+            self.blocked_read = Follow::begin(&mut driver.replica, &self.pipeline, &call);
+            if self.blocked_read.is_some() {
                 return;
             }
         }
@@ -48,7 +48,7 @@ impl Session for NodeSession {
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
-        let Some(follow) = &mut self.follow else {
+        let Some(blocked_read) = &mut self.blocked_read else {
             let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
             if load.is_some() {
                 self.driver.borrow_mut().replica.memory_freed();
@@ -56,16 +56,17 @@ impl Session for NodeSession {
             return Poll::Ready(answer);
         };
         let mut driver = self.driver.borrow_mut();
-        let (answer, is_its_own) = ready!(follow.poll(&mut driver.replica, &self.pipeline, cx));
-        if is_its_own {
-            follow.end(&mut driver.replica);
-            self.follow = None;
+        let (answer, ends_blocked_read) =
+            ready!(blocked_read.poll(&mut driver.replica, &self.pipeline, cx));
+        if ends_blocked_read {
+            blocked_read.end(&mut driver.replica);
+            self.blocked_read = None;
         }
         Poll::Ready(answer)
     }
 
     fn outstanding(&self) -> usize {
-        let waiting = self.follow.as_ref().is_some_and(Follow::is_at_rest);
+        let waiting = self.blocked_read.as_ref().is_some_and(Follow::is_at_rest);
         self.pipeline.outstanding() + usize::from(waiting)
     }
 
@@ -94,7 +95,7 @@ impl Session for NodeSession {
     }
 
     fn is_waiting(&self) -> bool {
-        self.pipeline.is_waiting() || self.follow.as_ref().is_some_and(Follow::is_waiting)
+        self.pipeline.is_waiting() || self.blocked_read.as_ref().is_some_and(Follow::is_waiting)
     }
 
     fn may_be_served(&self) -> bool {
@@ -102,8 +103,8 @@ impl Session for NodeSession {
     }
 
     fn cut_short(&mut self) {
-        if let Some(follow) = &mut self.follow {
-            follow.cut_short();
+        if let Some(blocked_read) = &mut self.blocked_read {
+            blocked_read.cut_short();
         }
         self.driver.borrow_mut().replica.cut_short(&self.pipeline);
     }
@@ -119,7 +120,7 @@ impl ScopedSession for NodeSession {
     }
 
     fn awaited_ids(&self) -> Option<OwnedArgs> {
-        self.follow.as_ref()?.awaited_ids()
+        self.blocked_read.as_ref()?.awaited_ids()
     }
 
     fn wake(&mut self) {
@@ -127,9 +128,10 @@ impl ScopedSession for NodeSession {
     }
 }
 
-/// What a router needs besides [`quorate_api::Api`].
+/// Methods that the shard router needs in addition to [`quorate_api::Api`].
 impl Node {
-    /// Opens a session whose commands say what they need.
+    /// Opens a session on which the shard router declares the data that each command needs (its
+    /// [`Scope`]). The command is rejected unless this group owns that data.
     pub fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Box::new(NodeSession::open(&self.driver))
     }
@@ -139,17 +141,19 @@ impl Node {
         self.with(|it| it.local.config.pace.outlasting_election(it.local.config.patience))
     }
 
-    /// The consistency of reads for which no client has chosen one.
+    /// Returns the default read consistency, which applies unless a client chooses another.
     pub fn consistency(&self) -> Consistency {
         self.with(|it| it.local.config.consistency)
     }
 
-    /// In a root: nothing that the shards copy has changed after this revision.
+    /// Returns a revision of the root group after which the users, functions and settings that
+    /// shards copy have not changed. Call this on the root group's member.
     pub fn shared_revision(&self) -> u64 {
         self.driver.borrow().replica.keyspace().shared_revision()
     }
 
-    /// In a shard: the root's revision up to which it has copied every change.
+    /// Returns the root group's revision up to which this shard has copied all changes to users,
+    /// functions and settings.
     pub fn copied_revision(&self) -> u64 {
         self.driver.borrow().replica.keyspace().copied_revision()
     }
@@ -158,11 +162,11 @@ impl Node {
 impl Drop for NodeSession {
     fn drop(&mut self) {
         self.pipeline.abandon();
-        // The driver is borrowed here only during a panic.
+        // The driver can only be already borrowed here while a panic is unwinding.
         if let Ok(mut driver) = self.driver.try_borrow_mut() {
             driver.replica.session_left(&self.pipeline);
-            if let Some(follow) = &self.follow {
-                follow.end(&mut driver.replica);
+            if let Some(blocked_read) = &self.blocked_read {
+                blocked_read.end(&mut driver.replica);
             }
         }
     }

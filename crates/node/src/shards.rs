@@ -1,5 +1,6 @@
-//! What a node does as the root or as the member of a shard (`docs/decisions/0070`). The crate
-//! `shards` runs the members of a machine, and passes on what each must know of the others.
+//! Implements the duties of a [`Node`] as a member of the root group or of a shard
+//! (`docs/decisions/0070`). The crate `shards` runs all members of a process, and passes
+//! [`RootReport`] and [`ShardReport`] between them.
 
 pub(crate) mod directories;
 mod leaving;
@@ -49,97 +50,111 @@ pub use quorate_replica::split::Stage;
 pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
-/// The end of the answer to a removal that has to wait for the shards.
+/// The suffix of the error message for removing a node that is still a voter in a shard.
 pub const STILL_VOTES: &str = "still has a vote in a shard";
-/// The answer to a change of the members or of the layout while another one is not committed.
+/// The error message for a membership or layout change while an earlier change is uncommitted.
 pub const BUSY: &str = "another change of members is under way; retry when it is done";
 
-/// The answer to a request that needs shards.
+/// The error message for a shard request in an unsharded cluster.
 pub const NO_SHARDS: &str = "the cluster has no shards";
 
-/// The cluster format of a shard's first state. Its initial members may run different versions.
+/// The cluster format with which a shard is bootstrapped. It is fixed because the initial members
+/// must create identical states, even if they run different versions.
 pub(crate) const FIRST_FORMAT: u64 = 4;
 
-/// How long a member that leaves its shard goes on storing the archive.
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a member waits for its final archive uploads before it leaves its shard.
+const ARCHIVE_DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The start of a node.
+/// A future that resolves when a member has started.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
 
-/// Starts the members of a machine's shards. Only the simulator has one, to observe them.
+/// A hook for starting a node's shard members. Only the simulator uses it, to attach observers.
 pub trait ShardStarter: std::fmt::Debug + Send + Sync {
-    /// Is called on the member's thread.
+    /// Starts a shard member. Called on the thread on which the member will run.
     fn start(&self, env: &Env, config: Config) -> Starting;
 }
 
-/// What the members of the shards must know of the root on their machine.
+/// The state that the root group's member passes to the shard members on the same node.
 #[derive(Clone, Debug)]
 pub struct RootReport {
-    /// `None` until the root has its state.
+    /// The shard layout. `None` until the root group's member has received its state.
     pub layout: Option<Arc<Layout>>,
-    /// The memory limit for this machine's sum: the smallest of all, while they have all shards.
+    /// The limit on the combined memory of this node's shards. If every node stores every shard,
+    /// this is the smallest limit of any node. Otherwise it is this node's own limit.
     pub smallest_memory_bytes: u64,
-    /// The names and peer addresses of the other machines.
+    /// The names and peer addresses of the other nodes.
     others: Vec<(String, String)>,
-    /// The same of those that it reaches. A member that asks a dead machine to be added waits
-    /// for half a minute, and meanwhile its shard lacks a vote that the root has given.
-    reached: Vec<(String, String)>,
+    /// The names and peer addresses of the reachable nodes. A join request to a dead node would
+    /// block for half a minute, during which the shard would be missing a voter.
+    reachable: Vec<(String, String)>,
     table: Arc<Table>,
-    /// Why it serves no clients.
-    closed: Option<String>,
+    /// The reason why the root group's member rejects clients, if it does.
+    closed_reason: Option<String>,
     memory_bytes: u64,
     limit_versions: LimitVersions,
     format: u64,
     busy_reply_threshold: Duration,
-    /// Its schedule of backups, and their record.
+    /// The node's backup schedule and the cluster's backup history, if backups are configured.
     backups: Option<(Schedule, History)>,
     errands: Option<mpsc::Sender<Errand>>,
-    /// It has just started, and waits for a standby that may have taken over.
+    /// Whether the node has just started, and is waiting to learn if a standby has taken over from
+    /// this cluster.
     awaits_standby: bool,
     is_taken_over: bool,
 }
 
 impl RootReport {
-    /// Where a member of `shard` looks for the others: on the machines that have them, if that is
-    /// known. Most machines may not, and each would cost it a pause.
+    /// Returns the addresses at which a member of `shard` should look for its peers. If the shard's
+    /// members are known, other nodes are excluded, because each failed attempt adds a delay.
     fn seeds(&self, shard: ShardId) -> Vec<String> {
         let row = self.table.shards.get(&shard).filter(|row| row.status.leader != 0);
-        let has = |name: &str| row.is_none_or(|row| row.member(name).is_some());
-        self.reached.iter().filter(|(name, _)| has(name)).map(|(_, addr)| addr.clone()).collect()
+        let runs_shard = |name: &str| row.is_none_or(|row| row.member(name).is_some());
+        self.reachable
+            .iter()
+            .filter(|(name, _)| runs_shard(name))
+            .map(|(_, addr)| addr.clone())
+            .collect()
     }
 }
 
-/// True for a root whose machines have only some of the shards.
+/// Returns true if the root group's layout assigns shards to specific nodes, rather than every
+/// shard to every node.
 pub(crate) fn has_placement(replica: &Replica) -> bool {
     replica.layout().is_some_and(|layout| !layout.placement.is_empty())
 }
 
-/// What a machine must know of the member of a shard.
+/// The state that a shard member reports to the node that runs it.
 #[derive(Clone, Debug, Default)]
 pub struct ShardReport {
-    /// Its status.
+    /// The shard member's status.
     pub status: Arc<Status>,
-    /// The members that have a vote or are about to get one; `None` until it has its state.
+    /// The names of the voters, and of learners awaiting promotion. `None` until the reporting
+    /// member has received the shard's state.
     pub voters: Option<Vec<String>>,
-    /// On the leader: the voters that are fit to take the lead now.
+    /// The voters that are currently eligible for a leadership transfer. Only the leader reports
+    /// this.
     pub successors: Vec<String>,
-    /// On the leader: the members that have caught up and are not stalled.
+    /// The members that have caught up with the log and are not stalled. Only the leader reports
+    /// this.
     pub caught_up: Vec<String>,
-    /// On the leader: the members that respond but make no progress, while a majority is healthy.
+    /// The members that respond but make no replication progress. Only the leader reports this, and
+    /// only while a majority is healthy.
     pub stalled: Vec<String>,
-    /// The root's revision up to which it has copied every change.
+    /// The root group's revision up to which this shard has copied all changes to users, functions
+    /// and settings.
     pub copied_revision: u64,
-    /// It is a member of its own shard, and has a state. The learner of a split is not yet.
+    /// Whether the member has joined its shard and has the shard's state. False while it is still a
+    /// learner in the parent of a split.
     pub serves: bool,
-    /// The number of the split for which its directory was made, if any.
+    /// The sequence number of the split that created this member's data directory, if any.
     pub origin: Option<u64>,
-    /// The last split that its shard has had a part in.
+    /// The most recent split in which this shard was the parent or the child.
     pub split: Option<SplitReport>,
 }
 
 impl Node {
-    /// The number of shards of this root, which may be 0. `None` while this node is in no cluster
-    /// and could join one with shards.
+    /// Returns the shard count in this node's identity file, which is 0 for an unsharded cluster.
+    /// Returns `None` if the node has not joined a cluster yet and could join a sharded one.
     pub fn shards(&self) -> Option<u16> {
         let local = &self.driver.borrow().local;
         let is_known =
@@ -147,29 +162,34 @@ impl Node {
         is_known.then_some(local.identity.shards)
     }
 
-    /// The answer to every command while this node is in no cluster.
+    /// Returns the error with which commands are rejected until this node has joined a cluster.
     pub fn why_it_waits(&self) -> Error {
         self.driver.borrow().replica.no_leader()
     }
 
-    /// The settings for the member of `shard` on the machine of this root. The other members leave
-    /// it a part of the process's limits while they exist, so also while it loads its data.
+    /// Derives the configuration of this node's member of `shard` from the root group's
+    /// configuration. The returned value reserves a share of the process's resource limits, so the
+    /// share is already reserved while the member loads its data.
     pub fn config_of_shard(&self, shard: ShardId) -> Config {
         let Driver { local, replica, .. } = &*self.driver.borrow();
         let counted = replica.neighbours().map(|it| Arc::new(it.count_member()));
-        let now = replica.neighbours().map_or(1, |it| it.share().members());
-        // More may be about to start: at the start of the process, or when it has just joined.
-        let all = replica.layout().filter(|it| it.placement.is_empty()).map(|it| it.map.count());
+        let members = replica.neighbours().map_or(1, |it| it.share().members());
+        // Also count the shard members that are about to start, because the process has just
+        // started or joined the cluster.
+        let expected_shards =
+            replica.layout().filter(|it| it.placement.is_empty()).map(|it| it.map.count());
         let mut config = local.config.clone();
-        config.divide((now.max(config.share.members()) - 1).max(all.unwrap_or(0)));
+        let running_shards = members.max(config.share.members()) - 1;
+        config.divide_limits(running_shards.max(expected_shards.unwrap_or(0)));
         Config {
             counted,
             data_dir: directory_of(&config.data_dir, shard),
             sharding: Sharding::Shard { shard: shard.0, root: local.identity.cluster },
-            // It looks for the members of the root, see `follow_root`.
+            // The shard member gets its seed addresses from the root group, in `follow_root`.
             entrance: JoinMode::Wait,
             seeds: Vec::new(),
-            // The root decides who votes, and has checked that the name is this machine's.
+            // Join as a learner, because the root group decides which nodes vote. Replacing a lost
+            // member is safe, because the root group has verified that this node owns the name.
             learner: true,
             zone: String::new(),
             replace_lost: true,
@@ -177,43 +197,44 @@ impl Node {
         }
     }
 
-    /// What a root knows about its shards; `None` until it has its state.
+    /// Returns the shard layout stored in the root group, or `None` if this member has none yet.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.driver.borrow().replica.layout().cloned()
     }
 
-    /// Makes `layout`, a changed copy of the root's, its next version. It is not applied if another
-    /// change has come first. [`Node::topology_changes`] signals each version.
+    /// Proposes `layout`, a modified copy of the current shard layout, as the next version. The
+    /// proposal is rejected if another change was made first. [`Node::topology_changes`] signals
+    /// each new version.
     ///
     /// # Errors
-    /// As for a change of members.
+    /// The same errors as for a membership change.
     pub async fn set_layout(&self, layout: Layout) -> Result<AdminReply, Error> {
         let next = Layout { version: layout.version + 1, ..layout };
         self.administer(AdminRequest::SetLayout(next.encode())).await
     }
 
-    /// Resolves when this root has shards, or its first split has begun. That may be never.
+    /// Waits, possibly forever, until the cluster is sharded or its first split has begun.
     pub async fn gets_shards(&self) {
-        let mut assumed = self.driver.borrow().local.assumed.subscribe();
-        while self.shards().unwrap_or(0) == 0 && assumed.changed().await.is_ok() {}
+        let mut identity_changed = self.driver.borrow().local.identity_changed.subscribe();
+        while self.shards().unwrap_or(0) == 0 && identity_changed.changed().await.is_ok() {}
     }
 
-    /// The report of a root.
+    /// Collects the state that the root group's member passes to this node's shard members.
     pub fn root_report(&self) -> RootReport {
         let Driver { local, replica, membership, health, take_over, .. } = &*self.driver.borrow();
         let others = membership.addresses.others_in(replica, replica.members()).into_iter();
         let others = others.filter(|(.., addr)| !addr.is_empty());
-        let reached = others.clone().filter(|(node, ..)| replica.is_reachable(*node));
+        let reachable = others.clone().filter(|(node, ..)| replica.is_reachable(*node));
         RootReport {
             layout: replica.layout().cloned(),
             smallest_memory_bytes: match replica.layout() {
                 Some(layout) if !layout.placement.is_empty() => replica.own_memory_limit(),
                 _ => health.gossip.smallest_memory(replica.own_memory_limit()),
             },
-            reached: reached.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
+            reachable: reachable.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             table: Arc::clone(&health.reports.table),
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
-            closed: replica.why_closed_to_clients().map(str::to_owned),
+            closed_reason: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
             limit_versions: health.gossip.machines.settings.versions,
             format: replica.format(),
@@ -225,7 +246,7 @@ impl Node {
         }
     }
 
-    /// The report of the member of a shard.
+    /// Collects the state that this shard member reports to the node that runs it.
     pub fn shard_report(&self) -> ShardReport {
         let status = Arc::new(self.status());
         let Driver { local, replica, health, membership, .. } = &*self.driver.borrow();
@@ -258,58 +279,64 @@ impl Node {
         }
     }
 
-    /// The schedule of a root that has an archive, and where its errands go.
+    /// Returns the backup schedule and the channel for I/O requests to the backup location, if
+    /// archiving is enabled.
     pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<Errand>)> {
         let Driver { local, health, .. } = &*self.driver.borrow();
         let schedule = local.config.backups.as_ref().filter(|it| it.archive_every.is_some());
         schedule.cloned().zip(health.archive.errands.clone())
     }
 
-    /// Stores the entries that wait for the archive, before this member leaves its shard. The
-    /// members that have come by a snapshot lack them. Gives up if the destination fails or hangs.
+    /// Uploads the unarchived entries before this member leaves its shard, because members that
+    /// were initialized from a snapshot do not have these entries. Gives up if the backup location
+    /// fails or hangs.
     pub async fn drain_archive(&self) {
         let clock = self.with(|Driver { local, replica, health, .. }| {
             health.archive.begin_to_drain(replica);
             local.env.clock.clone()
         });
-        let deadline = clock.now() + ARCHIVE_PATIENCE;
+        let deadline = clock.now() + ARCHIVE_DRAIN_TIMEOUT;
         while clock.now() < deadline && !self.with(|it| it.health.archive.is_drained(&it.replica)) {
-            clock.sleep(ARCHIVE_PATIENCE / 600).await;
+            clock.sleep(ARCHIVE_DRAIN_TIMEOUT / 600).await;
         }
     }
 
-    /// An entry that is not earlier than any write of this group that was answered before the call.
+    /// Returns a log index that covers every write that this group acknowledged before the call.
     ///
     /// # Errors
-    /// As for any read.
+    /// The linearizable read barrier failed.
     pub async fn read_index(&self) -> Result<u64, Error> {
         barrier(self, Consistency::Linearizable).await?;
         Ok(self.with(|it| it.replica.applied().0))
     }
 
-    /// On a root's leader: the nodes that the policy should replace, with the reasons.
+    /// Returns the nodes that the member policy should replace, each with a reason. Call this on
+    /// the root group's leader.
     pub fn failed_nodes(&self) -> BTreeMap<u64, String> {
         let Driver { replica, membership, .. } = &*self.driver.borrow();
         membership.healing.failed(replica)
     }
 
-    /// Its data directory.
+    /// Returns this member's data directory.
     pub fn data_dir(&self) -> std::path::PathBuf {
         self.driver.borrow().local.config.data_dir.clone()
     }
 
-    /// Tells a root which of its members no shard needs. It removes no others.
+    /// Tells the root group which nodes no shard depends on. The root group only permits the
+    /// removal of these nodes.
     pub fn release(&self, members: impl Iterator<Item = u64>) {
         self.driver.borrow_mut().replica.release(members.map(NodeId).collect());
     }
 
-    /// Tells the member of a shard about the root. An initial member bootstraps its shard here.
+    /// Updates this shard member with the state of the root group's member on the same node. If
+    /// this is an initial member of a new shard, it also bootstraps the shard.
     pub fn follow_root(&self, root: &RootReport) {
         self.follow_backups(root);
         let driver = &mut *self.driver.borrow_mut();
         let Driver { local, replica, health, membership, .. } = driver;
         if root.is_taken_over {
-            // Without links it neither votes nor acknowledges entries.
+            // After a takeover, close all peer connections so that this member neither votes nor
+            // acknowledges entries.
             local.of_root.is_taken_over = true;
             membership.addresses.drop_links();
         } else if !root.awaits_standby {
@@ -317,7 +344,7 @@ impl Node {
         }
         membership.formats.of_root = Some(root.format);
         local.config.seeds = root.seeds(ShardId(local.config.sharding.shard()));
-        health.split_brain.follow_root(replica, root.closed.as_deref());
+        health.split_brain.follow_root(replica, root.closed_reason.as_deref());
         replica.set_busy_reply_threshold(root.busy_reply_threshold);
         health.gossip.machines.settings.versions = root.limit_versions;
         if replica.machine_memory_bytes() != root.memory_bytes {
@@ -337,33 +364,41 @@ impl Node {
             self.set_backups(schedule.cloned());
         }
         let Some((_, history)) = &root.backups else { return };
-        let lacks_errands = self.with(|Driver { local, replica, health, .. }| {
-            let (shard, forked_at) = (ShardId(local.identity.shard), replica.catalog().forked_at());
+        let needs_upload_task = self.with(|Driver { local, replica, health, .. }| {
+            let shard = ShardId(local.identity.shard);
+            let forked_at = replica.catalog().forked_at();
             local.of_root.backups = history.of_shard(shard, forked_at.0);
-            let is_made =
+            let has_finished =
                 |split| root.layout.as_ref().is_some_and(|it| it.made_by.contains(&split));
-            health.archive.awaits_map = local.identity.origin.is_some_and(|it| !is_made(it.split));
+            health.archive.awaits_map =
+                local.identity.origin.is_some_and(|it| !has_finished(it.split));
             health.archive.errands.is_none()
         });
-        if let Some(errands) = root.errands.as_ref().filter(|_| lacks_errands) {
-            self.send_errands_to(errands.clone());
+        if needs_upload_task && let Some(errands) = &root.errands {
+            self.start_upload_task(errands.clone());
         }
     }
 }
 
-/// Only a directory that has never been a member, and has the instance of one of the root's initial
-/// members, bootstraps. [`directories`] makes such a directory only once.
+/// Bootstraps the shard if this directory has never belonged to a member, and has the instance ID
+/// of one of the cluster's initial members. [`directories`] creates such a directory only once, so
+/// a node cannot bootstrap a shard twice.
 fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
     let Driver { local, replica, registration, membership, .. } = driver;
     let is_new = local.identity.cluster.0 == 0 && replica.is_waiting();
-    let Some(layout) = root.layout.as_ref().filter(|_| is_new && !registration.is_under_way())
-    else {
+    let Some(layout) = &root.layout else { return Ok(()) };
+    if !is_new || registration.is_under_way() {
         return Ok(());
-    };
-    let (shard, members) = (ShardId(local.identity.shard), &layout.initial_members);
+    }
+    let shard = ShardId(local.identity.shard);
+    let members = &layout.initial_members;
     let own = members.iter().find(|(_, member)| member.instance == local.identity.instance);
-    let Some((own, _)) = own.filter(|_| shard.0 <= layout.initial_shards) else { return Ok(()) };
-    // The others may have bootstrapped long ago, and have split the shard since.
+    let Some((own, _)) = own else { return Ok(()) };
+    if shard.0 > layout.initial_shards {
+        return Ok(());
+    }
+    // Use the initial shard map, because the other members may have bootstrapped long ago and split
+    // the shard since.
     let first_map = ShardMap::even(layout.initial_shards);
     let Some(slots) = first_map.slots(shard) else { return Ok(()) };
     let Sharding::Shard { root: cluster, .. } = local.config.sharding else { return Ok(()) };

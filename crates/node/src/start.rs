@@ -1,4 +1,4 @@
-//! How a node becomes a running member: by its identity, or by bootstrapping a cluster.
+//! Starts a node's Raft group, either from its saved identity or by bootstrapping a new cluster.
 
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
@@ -13,7 +13,7 @@ use crate::membership::addresses::AddressBook;
 use crate::shards::directories::{self, Role};
 use crate::start_error::StartError;
 
-/// What all initial members of a new cluster begin with.
+/// The state with which every initial member bootstraps a new cluster.
 pub(crate) struct FirstState<'a> {
     pub(crate) cluster: ClusterId,
     pub(crate) members: &'a [(NodeId, Member)],
@@ -22,7 +22,7 @@ pub(crate) struct FirstState<'a> {
 }
 
 impl<'a> FirstState<'a> {
-    /// That of a cluster with the shards that `local` is told to have.
+    /// Creates the initial state of a cluster with the number of shards configured on `local`.
     pub(crate) fn of(
         local: &LocalNode,
         cluster: ClusterId,
@@ -35,8 +35,9 @@ impl<'a> FirstState<'a> {
     }
 }
 
-/// Starts as the member in the identity, or bootstraps a cluster of one if the join mode says so.
-pub(crate) fn enter(
+/// Starts the Raft group if the identity contains a node ID. Otherwise bootstraps a single-node
+/// cluster if the join mode requests it.
+pub(crate) fn start_or_bootstrap(
     local: &mut LocalNode,
     replica: &mut Replica,
     addresses: &mut AddressBook,
@@ -62,7 +63,7 @@ pub(crate) fn enter(
     Ok(())
 }
 
-/// Begins as member `node` of a new cluster.
+/// Bootstraps a new cluster with the state `first`, and starts this member with the ID `node`.
 pub(crate) fn bootstrap_cluster(
     local: &mut LocalNode,
     replica: &mut Replica,
@@ -71,18 +72,19 @@ pub(crate) fn bootstrap_cluster(
     node: NodeId,
 ) -> Result<(), StartError> {
     replica.bootstrap(first.members, first.format, first.shards).map_err(StartError::Snapshot)?;
-    // Order matters: the identity may name a member only when the state is on the disk.
+    // Order matters: save the node ID in the identity file only after the initial state is durable.
     let mut identity = local.identity.clone();
     identity.cluster = first.cluster;
     identity.node = node;
     identity.shards = local.config.sharding.shards();
     directories::save(&*local.env.disk, &local.config.data_dir, &identity, Role::Initial)?;
-    local.assume(replica, identity);
+    local.set_identity(replica, identity);
     tracing::info!(cluster = %local.identity.cluster, "bootstrapped a cluster");
     start_group(local, replica, addresses, local.now()).map_err(|stop| StartError::Snapshot(stop.0))
 }
 
-/// Starts the group as the member in the identity. No other process has acted for it after `since`.
+/// Starts the Raft group with the node ID in the identity. `since` is a time after which no other
+/// process can have acted as this member.
 pub(crate) fn start_group(
     local: &LocalNode,
     replica: &mut Replica,

@@ -1,10 +1,10 @@
-//! Why a node can't start.
+//! Defines the errors that prevent a node from starting.
 
 use quorate_consensus::log::LogError;
 
 use crate::identity::IdentityError;
 
-/// Why a node can't start. Nothing was changed that a second attempt would miss.
+/// The reason why a node cannot start. A failed start destroys nothing that a retry would need.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data directory can't be used.
@@ -28,7 +28,7 @@ pub enum StartError {
     /// The settings conflict with each other or with the data directory.
     #[error("{0}")]
     Usage(String),
-    /// The device failed.
+    /// A disk operation failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! The status of this node and of the other members.
+//! Builds the status of this node and of the other members of its group.
 
 use quorate_api::Status;
 use quorate_api::backup::BackupStatus;
@@ -41,7 +41,8 @@ pub(crate) fn status(
         status.format = replica.format();
     }
     if let Some((waits_for, is_refused)) = local.join_status.what_it_waits_for(replica) {
-        (status.waits_for, status.is_refused) = (Some(waits_for), is_refused);
+        status.waits_for = Some(waits_for);
+        status.is_refused = is_refused;
     }
     status.other_clusters = health.split_brain.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
@@ -57,14 +58,16 @@ pub(crate) fn status(
     status
 }
 
-/// `None` if this node has no schedule.
+/// Returns the status of scheduled backups and the archive, or `None` if this node has no backup
+/// schedule.
 pub(crate) fn backup_status(
     local: &LocalNode,
     replica: &Replica,
     archive: &Archive,
 ) -> Option<BackupStatus> {
     let schedule = local.config.backups.clone()?;
-    let (version, history) = (replica.keyspace().backups().0, local.backup_history(replica));
+    let version = replica.keyspace().backups().0;
+    let history = local.backup_history(replica);
     let uptime_ms = millis(replica.now().since(local.started_at));
     let age_ms = local.backup_age.in_ms(&history, replica.keyspace().timestamp_ms(), uptime_ms);
     let archive = archive.status((&schedule, &history), replica);
@@ -78,7 +81,9 @@ fn describe_members(
     detector: &FailureDetector,
     group: &Group,
 ) -> Vec<MemberStatus> {
-    let (last, configuration, progress) = (group.last().0, group.configuration(), group.progress());
+    let last = group.last().0;
+    let configuration = group.configuration();
+    let progress = group.progress();
     let leader = group.leader();
     let describe = |(node, member): (NodeId, &Member)| {
         let own = node == replica.node();
@@ -101,7 +106,8 @@ fn describe_members(
             is_spare: is_spare(replica, node),
             wish: match member.desired_role {
                 DesiredRole::Vote => status::Wish::Vote,
-                // A shard's voter keeps this role if it was promoted by a swap.
+                // A learner that `swap_voter` has promoted keeps its desired role `StaysLearner`,
+                // so report it as a voter.
                 DesiredRole::StaysLearner if configuration.voters.contains(&node) => {
                     status::Wish::Vote
                 }

@@ -1,4 +1,4 @@
-//! What all groups of a node share on its volume: the log, and the free space.
+//! Polls the Raft log for completed writes, and monitors the free space on the data volume.
 
 use std::io;
 use std::path::Path;
@@ -14,21 +14,23 @@ use quorate_replica::{Replica, Stop};
 use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
 
-/// The pause between two measurements. Other programs write to the disk, too.
-const MEASURED_EVERY: Duration = Duration::from_secs(1);
+/// How often to measure the free disk space, which other programs can also consume.
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Volume {
     log: SharedLog,
     pub(crate) lane: Box<dyn Lane>,
     results: ResultSender,
-    asked_at: Option<Mono>,
-    is_asking: bool,
+    measurement_started_at: Option<Mono>,
+    is_measuring: bool,
     pub(crate) fsyncs: Histogram,
-    /// As of the last measurement.
+    /// The free disk space at the last measurement. `None` before the first measurement or after a
+    /// failed one.
     pub(crate) free_bytes: Option<u64>,
 }
 
-/// Finds the space for logs and snapshots in `data_dir`. Waits for the device.
+/// Measures the free disk space, and the space used by the log and snapshots in `data_dir`.
+/// Performs blocking I/O.
 pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<Measured> {
     let mut used = 0;
     for name in ["log", "snapshots"] {
@@ -46,14 +48,15 @@ impl Volume {
             log,
             lane: tasks.lane("volume"),
             results,
-            asked_at: None,
-            is_asking: false,
+            measurement_started_at: None,
+            is_measuring: false,
             fsyncs: Histogram::default(),
             free_bytes: None,
         }
     }
 
-    /// Drives the log, and tells the replica what has become durable. True if anything has.
+    /// Polls the log, and notifies the replica of writes that have become durable. Returns true if
+    /// there were any.
     pub(crate) fn poll_log(
         &self,
         replica: &mut Replica,
@@ -63,11 +66,11 @@ impl Volume {
             self.log.borrow_mut().keep_within(replica.log_bytes_max());
         }
         let mut last_fsync = None;
-        // The replica uses the log, too, so it must not stay borrowed.
+        // Borrow the log only for each poll, because `log_done` may borrow it too.
         let mut poll = || self.log.borrow_mut().poll_done(cx);
         while let Poll::Ready(done) = poll() {
             replica.log_done(&done)?;
-            // The batches of one write share its fsync.
+            // Batches that were written together share one fsync, so record its duration only once.
             if last_fsync.replace(done.fsync) != Some(done.fsync) {
                 self.fsyncs.add(done.fsync, 1);
             }
@@ -75,27 +78,34 @@ impl Volume {
         Ok(last_fsync.is_some())
     }
 
-    /// On each tick: keeps the log within the space that the state leaves, and measures again.
+    /// Updates the log's disk space limit, and starts a measurement of the free space if one is
+    /// due.
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
         self.log.borrow_mut().keep_within(replica.log_bytes_max());
         let now = local.now();
-        if self.is_asking || self.asked_at.is_some_and(|at| now.since(at) < MEASURED_EVERY) {
+        if self.is_measuring
+            || self.measurement_started_at.is_some_and(|at| now.since(at) < MEASUREMENT_INTERVAL)
+        {
             return;
         }
-        (self.is_asking, self.asked_at) = (true, Some(now));
-        let (disk, data_dir) = (local.env.disk.clone(), local.config.data_dir.clone());
+        self.is_measuring = true;
+        self.measurement_started_at = Some(now);
+        let disk = local.env.disk.clone();
+        let data_dir = local.config.data_dir.clone();
         self.results.run(&*self.lane, move || Finished::Measured(measure(&*disk, &data_dir)));
     }
 
-    /// The free bytes for a report; `None` until the first measurement has ended. A volume that
-    /// can't be measured counts as full.
-    pub(crate) fn room(&self) -> Option<u64> {
-        self.free_bytes.or((self.asked_at.is_some() && !self.is_asking).then_some(0))
+    /// Returns the free disk space to report to other nodes, or `None` until the first measurement
+    /// has completed. A volume that cannot be measured is reported as full.
+    pub(crate) fn reported_free_bytes(&self) -> Option<u64> {
+        let has_measured = self.measurement_started_at.is_some() && !self.is_measuring;
+        self.free_bytes.or(has_measured.then_some(0))
     }
 
-    /// A measurement has ended.
+    /// Handles the result of a disk space measurement.
     pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<Measured>) {
-        self.is_asking = false;
+        assert!(self.is_measuring, "each disk space measurement completes exactly once");
+        self.is_measuring = false;
         self.free_bytes = measured.as_ref().ok().map(|measured| measured.free);
         match measured {
             Ok(measured) => replica.volume_measured(measured),

@@ -1,5 +1,5 @@
-//! How many members besides the leader hold an entry durably (WAIT): the leader knows, a follower
-//! asks it.
+//! Implements WAIT, which counts the members besides the leader that have durably stored an entry.
+//! The leader counts them locally, and a follower polls the leader.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -12,12 +12,13 @@ use quorate_replica::Replica;
 
 use crate::node::Node;
 
-/// The pause between two checks on the leader.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-/// The longest pause between two requests to the leader. Each costs a frame in both directions.
-const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The interval at which WAIT checks replication progress when it runs on the leader.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+/// The maximum interval at which a follower polls the leader for WAIT. Each poll costs a round
+/// trip.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// How long to wait for the leader's answer before asking again.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Waits until `replicas` members have the entry at `index`, or until the timeout (0: none).
@@ -31,25 +32,26 @@ impl Node {
         let env = self.driver.borrow().local.env.clone();
         let deadline =
             (timeout_ms > 0).then(|| env.clock.now() + Duration::from_millis(timeout_ms));
-        let (mut have, mut pause) = (0, PAUSE_MIN);
+        let mut acknowledged = 0;
+        let mut pause = POLL_INTERVAL_MIN;
         loop {
             let known = self.with(|driver| replicas_with(&driver.replica, Index(index)));
             let found = match known {
                 Some(count) => Some(count),
                 None => {
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    pause = (pause * 2).min(POLL_INTERVAL_MAX);
                     self.ask_for_replicas(&env, index, deadline).await
                 }
             };
-            have = found.unwrap_or_else(|| {
-                have.max(self.with(|driver| replicas_at_least(&driver.replica)))
+            acknowledged = found.unwrap_or_else(|| {
+                acknowledged.max(self.with(|driver| replicas_at_least(&driver.replica)))
             });
             let now = env.clock.now();
-            if have >= replicas
+            if acknowledged >= replicas
                 || deadline.is_some_and(|deadline| now >= deadline)
                 || self.driver.borrow().replica.stopped().is_some()
             {
-                return have;
+                return acknowledged;
             }
             self.with(|driver| driver.replica.send_all_bundles());
             let left = deadline.map_or(pause, |deadline| deadline.since(now));
@@ -57,10 +59,11 @@ impl Node {
         }
     }
 
-    /// The leader's count; `None` if no leader answers in time.
+    /// Asks the leader how many other members have stored the entry at `index`. Returns `None` if
+    /// no leader responds in time.
     async fn ask_for_replicas(&self, env: &Env, index: u64, deadline: Option<Mono>) -> Option<u64> {
         let mut answer = self.ask_leader(AdminRequest::ClusterStatus);
-        let limit = env.clock.now() + ANSWER_LIMIT;
+        let limit = env.clock.now() + RESPONSE_TIMEOUT;
         let limit = deadline.map_or(limit, |deadline| deadline.min(limit));
         let mut sleep = env.clock.sleep(limit.since(env.clock.now()));
         let answer = poll_fn(|cx| match std::pin::Pin::new(&mut answer).poll(cx) {
@@ -82,7 +85,8 @@ fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
     (!progress.is_empty()).then_some(count)
 }
 
-/// The count that an acknowledgement implies: a majority, without the leader.
+/// Returns the number of followers that must have stored any acknowledged write: a majority minus
+/// the leader.
 fn replicas_at_least(replica: &Replica) -> u64 {
     let has_group = replica.group().is_some();
     if has_group { (replica.configuration().voters.len() / 2) as u64 } else { 0 }

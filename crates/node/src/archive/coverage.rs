@@ -15,7 +15,7 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::divergence::FRESH;
 
-use super::{FORMAT, TOLD_EVERY};
+use super::{FORMAT, REPORT_INTERVAL};
 use crate::driver::Driver;
 use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
@@ -24,12 +24,13 @@ use crate::shards::{Row, Table};
 
 /// The location that a node reports if it makes scheduled backups but has no archive.
 pub(super) const NO_ARCHIVE: u64 = 0;
-/// How long a lapse must last before it is reported, so that a restart raises no alarm.
+/// How long backups or archiving must be unconfigured before this is reported, so that a node
+/// restart raises no alarm.
 const REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// A cluster whose last scheduled backup is older than this no longer expects backups.
 const EXPECTED_FOR: Duration = Duration::from_hours(30 * 24);
 
-/// Work for which no reachable member has the settings.
+/// A backup or archiving duty that no reachable member is configured to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lapse {
     Backups,
@@ -37,14 +38,15 @@ enum Lapse {
     ArchiveOfShard(ShardId),
 }
 
-/// The backup settings of the root group's members, and the work that they leave undone.
+/// Tracks which nodes have backup settings, to detect groups that no node backs up or archives.
 #[derive(Debug, Default)]
 pub(crate) struct Coverage {
-    /// For each member with a schedule: the time of its last report, and its location's hash.
+    /// For each member with a backup schedule: the time of its last report, and the hash of its
+    /// archive location.
     locations: BTreeMap<NodeId, (Mono, u64)>,
-    /// When each current lapse was first seen.
+    /// When each current lapse in backup or archive coverage was first detected.
     seen_since: BTreeMap<Lapse, Mono>,
-    /// The lapses that have lasted long enough to be reported.
+    /// The lapses in backup or archive coverage that have lasted long enough to be reported.
     lapses: Vec<Lapse>,
     /// The names of the nodes that hold unarchived shards.
     holders: Vec<String>,
@@ -52,7 +54,7 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
-    pub(super) fn note(&mut self, node: NodeId, location: u64, now: Mono) {
+    pub(super) fn record(&mut self, node: NodeId, location: u64, now: Mono) {
         self.locations.insert(node, (now, location));
     }
 
@@ -60,24 +62,28 @@ impl Coverage {
         &mut self,
         local: &LocalNode,
         replica: &Replica,
-        stretch: &GossipInterval,
+        gossip_interval: &GossipInterval,
         table: &Table,
     ) {
         let now = replica.now();
         if now < self.next_check || planted::is(Planted::CoverageUnchecked) {
             return;
         }
-        self.next_check = now + TOLD_EVERY;
-        self.locations.retain(|node, (at, _)| now.since(*at) < FRESH * stretch.of(*node));
-        // A node that is cut off misses the reports of the others, and can't judge them.
+        self.next_check = now + REPORT_INTERVAL;
+        self.locations.retain(|node, (at, _)| now.since(*at) < FRESH * gossip_interval.of(*node));
+        // A partitioned node receives no reports, so it cannot tell whether the other nodes have
+        // backup settings.
         let has_leader = replica.leader().is_some_and(|leader| is_present(replica, leader));
         let can_judge = has_leader && !local.is_shard() && replica.format() >= FORMAT;
-        let found = if can_judge { self.find(local, replica, table) } else { Vec::new() };
+        let found = if can_judge { self.find_lapses(local, replica, table) } else { Vec::new() };
         self.seen_since.retain(|lapse, _| found.contains(lapse));
-        let slowest = replica.members().iter().map(|(node, _)| stretch.of(node)).max();
-        let delay = REPORTED_AFTER + TOLD_EVERY * slowest.unwrap_or(1);
+        let slowest = replica.members().iter().map(|(node, _)| gossip_interval.of(node)).max();
+        let delay = REPORTED_AFTER + REPORT_INTERVAL * slowest.unwrap_or(1);
         self.lapses = found;
-        self.lapses.retain(|it| now.since(*self.seen_since.entry(*it).or_insert(now)) >= delay);
+        self.lapses.retain(|lapse| {
+            let first_seen = *self.seen_since.entry(*lapse).or_insert(now);
+            now.since(first_seen) >= delay
+        });
 
         let rows = self.shards().into_iter().filter_map(|shard| table.shards.get(&shard));
         self.holders = rows.flat_map(|row| &row.status.members).map(|it| it.id.clone()).collect();
@@ -85,7 +91,7 @@ impl Coverage {
         self.holders.dedup();
     }
 
-    fn find(&self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
+    fn find_lapses(&self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
         if self.location(replica).is_none() {
             return self.find_abandoned(&local.backup_history(replica), replica);
         }
@@ -98,8 +104,9 @@ impl Coverage {
         unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)).collect()
     }
 
-    /// The lapses of a cluster in which no member archives. If the node that made the last backup
-    /// is still present, the operator has removed its settings on purpose.
+    /// Detects whether backups or archiving have stopped unintentionally, given that no member
+    /// reports an archive location. If the node that made the last backup is still reachable, the
+    /// operator is assumed to have removed its settings on purpose.
     fn find_abandoned(&self, history: &History, replica: &Replica) -> Vec<Lapse> {
         let Some(last) = &history.last else { return Vec::new() };
         let age_ms = replica.keyspace().timestamp_ms().saturating_sub(last.at_ms);
@@ -113,7 +120,8 @@ impl Coverage {
         backups.into_iter().chain(history.restorable.map(|_| Lapse::Archive)).collect()
     }
 
-    /// The location that must receive every group: this node's own, or else another member's.
+    /// Returns the hash of the location to which every group should be archived: this node's
+    /// location if it has one, and otherwise another member's.
     fn location(&self, replica: &Replica) -> Option<u64> {
         let all = self.locations.get(&replica.node()).into_iter().chain(self.locations.values());
         all.map(|(_, location)| *location).find(|location| *location != NO_ARCHIVE)
@@ -132,20 +140,25 @@ impl Coverage {
         self.lapses.iter().filter_map(shard).collect()
     }
 
-    /// The cause and the advice, if scheduled backups have stopped for lack of settings.
+    /// Returns the cause and the advice for an alarm, if scheduled backups have stopped because no
+    /// reachable member has the backup settings.
     pub(crate) fn backup_lapse(&self) -> Option<(String, String)> {
         let cause = "scheduled backups have stopped, because no reachable member has backup-to";
         self.lapses.contains(&Lapse::Backups).then(|| (cause.to_owned(), advice("all members")))
     }
 
-    /// The cause and the advice, if a group is not archived for lack of settings.
+    /// Returns the cause and the advice for an alarm, if a group is not archived because none of
+    /// its reachable members has the archive settings.
     pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
         if self.lapses.contains(&Lapse::Archive) {
             let cause = "writes are no longer archived, because no reachable member has backup-to \
                          and archive-every";
             return Some((cause.to_owned(), advice("all members")));
         }
-        let shards = Some(self.shards()).filter(|shards| !shards.is_empty())?;
+        let shards = self.shards();
+        if shards.is_empty() {
+            return None;
+        }
         let holders = self.holders.join(", ");
         let cause = format!(
             "writes to {} are not archived with the other groups, because the members on \
@@ -168,12 +181,14 @@ fn is_present(replica: &Replica, node: NodeId) -> bool {
 }
 
 impl Node {
-    /// On a root: the shards of which no member writes to this node's archive location.
+    /// Returns the shards that have no member uploading to this node's archive location. Call this
+    /// on the root group's member.
     pub fn unarchived_shards(&self) -> Vec<ShardId> {
         self.driver.borrow().health.archive.coverage.shards()
     }
 
-    /// On a root: true if the node called `name` writes to this node's archive location.
+    /// Returns true if the node called `name` uploads to the same archive location as this node.
+    /// Call this on the root group's member.
     pub fn shares_archive_with(&self, name: &str) -> bool {
         let Driver { replica, health, .. } = &*self.driver.borrow();
         health.archive.coverage.is_archiver(replica, name)

@@ -1,68 +1,76 @@
-//! What a member tells the others about the archive, and its bytes.
+//! Defines and encodes the reports in which members gossip the progress of the archive.
 
 use bytes::Bytes;
 use quorate_api::backup::archive::{Gap, Point, Reach};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
-/// A longer reason of a failure is cut.
+/// A failure message in a report is truncated to this length.
 const FAILURE_BYTES_MAX: usize = 600;
 
-/// What any member has found out. It only grows, so reports may come in any order.
+/// The archive's progress, combined from all members. Merging only advances the values, so reports
+/// may arrive in any order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// `None` until a member has looked at the destination.
+    /// The last archived entry and the newest gap. `None` until a member has listed the backup
+    /// location.
     pub(super) reach: Option<Reach>,
-    /// The entries up to this one are archived, or are the upkeep of an idle cluster. Those go with
-    /// the next file.
+    /// No entry up to this index requires an upload: each is either archived, or a housekeeping
+    /// write that will be included in the next file.
     pub(super) settled: u64,
-    /// The member that has stored the last file, or 0.
+    /// The member that uploaded the newest archive file, or 0 if unknown.
     pub(super) by: NodeId,
 }
 
 impl Progress {
-    /// The progress when the archive is found to have this `reach`.
+    /// Creates the progress of an archive that extends to `reach`, with `by` as its last uploader.
     pub(super) fn of(reach: Reach, by: NodeId) -> Self {
         Self { reach: Some(reach), settled: reach.end.index, by }
     }
 
-    pub(super) fn merge(&mut self, news: Self) {
-        self.settled = self.settled.max(news.settled);
-        let Some(Reach { end, missing }) = news.reach else { return };
+    pub(super) fn merge(&mut self, update: Self) {
+        self.settled = self.settled.max(update.settled);
+        let Some(Reach { end, missing }) = update.reach else { return };
         let reach = self.reach.get_or_insert_default();
-        (reach.end, self.by) = (reach.end, self.by).max((end, news.by));
+        if (end, update.by) > (reach.end, self.by) {
+            reach.end = end;
+            self.by = update.by;
+        }
         if missing.last > reach.missing.last {
             reach.missing = missing;
         }
     }
 }
 
-/// What a member does for the archive.
+/// Whether a member is currently uploading to the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Idle = 0,
     Working = 1,
-    /// Its attempt has failed or stands still, or it has no state yet.
+    /// The member's upload has failed or stalled, or the member has not received its group's data
+    /// yet.
     Unable = 2,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Report {
-    pub(super) place: u64,
+    pub(super) location: u64,
     pub(super) progress: Progress,
-    /// The entry before the first one in its log.
-    pub(super) log_after: u64,
+    /// The index just before the first log entry that the reporting member can archive.
+    pub(super) log_base: u64,
     pub(super) activity: Activity,
     pub(super) failure: Option<String>,
 }
 
 impl Report {
     pub(super) fn encode(&self) -> Bytes {
-        let (Progress { reach, settled, by }, mut out) = (self.progress, Vec::new());
-        let (Reach { end, missing }, is_found) = (reach.unwrap_or_default(), reach.is_some());
-        let of_reach = [is_found.into(), end.index, end.at_ms, missing.first, missing.last];
-        let others = [settled, by.0, self.log_after, self.activity as u64];
-        for number in [self.place].into_iter().chain(of_reach).chain(others) {
+        let Progress { reach, settled, by } = self.progress;
+        let mut out = Vec::new();
+        let Reach { end, missing } = reach.unwrap_or_default();
+        let is_found = reach.is_some();
+        let reach_fields = [is_found.into(), end.index, end.at_ms, missing.first, missing.last];
+        let others = [settled, by.0, self.log_base, self.activity as u64];
+        for number in [self.location].into_iter().chain(reach_fields).chain(others) {
             put_varint(&mut out, number);
         }
         let failure = self.failure.as_deref().unwrap_or_default();
@@ -71,17 +79,18 @@ impl Report {
         out.into()
     }
 
-    /// Ignores what a later version appends.
+    /// Decodes a report. Trailing bytes are ignored, so that later versions can append fields.
     pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut from = Reader::new(bytes);
-        let (place, is_found) = (from.varint()?, from.bool()?);
+        let location = from.varint()?;
+        let is_found = from.bool()?;
         let end = Point { index: from.varint()?, at_ms: from.varint()? };
         let missing = Gap { first: from.varint()?, last: from.varint()? };
         let reach = is_found.then_some(Reach { end, missing });
         Ok(Self {
-            place,
+            location,
             progress: Progress { reach, settled: from.varint()?, by: NodeId(from.varint()?) },
-            log_after: from.varint()?,
+            log_base: from.varint()?,
             activity: match from.varint()? {
                 0 => Activity::Idle,
                 1 => Activity::Working,
@@ -97,15 +106,17 @@ mod tests {
     use super::*;
 
     fn progress(index: u64, last_missing: u64, by: u64) -> Progress {
-        let (end, missing) = (Point { index, at_ms: 3 }, Gap { first: 4, last: last_missing });
+        let end = Point { index, at_ms: 3 };
+        let missing = Gap { first: 4, last: last_missing };
         Progress::of(Reach { end, missing }, NodeId(by))
     }
 
     #[test]
     fn a_report_has_its_documented_bytes() {
-        let (progress, failure) = (progress(9, 5, 6), Some("x".to_owned()));
+        let progress = progress(9, 5, 6);
+        let failure = Some("x".to_owned());
         let report =
-            Report { place: 8, progress, log_after: 7, activity: Activity::Unable, failure };
+            Report { location: 8, progress, log_base: 7, activity: Activity::Unable, failure };
         let bytes = [8, 1, 9, 3, 4, 5, 9, 6, 7, 2, 1, b'x'];
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(Report::decode([&bytes[..], b"later"].concat().into()), Ok(report));
@@ -113,11 +124,12 @@ mod tests {
 
     #[test]
     fn a_late_report_takes_nothing_back() {
-        let mut known = Progress::default();
-        for news in [progress(20, 5, 2), Progress::default(), progress(9, 7, 3), progress(20, 5, 0)]
+        let mut state = Progress::default();
+        for update in
+            [progress(20, 5, 2), Progress::default(), progress(9, 7, 3), progress(20, 5, 0)]
         {
-            known.merge(news);
+            state.merge(update);
         }
-        assert_eq!(known, progress(20, 7, 2));
+        assert_eq!(state, progress(20, 7, 2));
     }
 }

@@ -1,11 +1,13 @@
-//! The task that makes this member's attempts at the archive. A lane reads and packs the entries,
-//! and whoever takes the errands touches the destination, so nothing here waits for it on the loop.
+//! Runs the task that uploads this member's log entries to the archive.
+//!
+//! A worker thread reads and compresses the entries, and the receiver of the [`Errand`] requests
+//! accesses the backup location. A slow location therefore never blocks the event loop.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::backup::archive::{Gap, Errand, Point, Reach, Run};
+use quorate_api::backup::archive::{Errand, Gap, Point, Reach, Run};
 use quorate_consensus::log::LogReader;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Index, NodeId};
@@ -15,42 +17,45 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::marks::Mark;
 use super::report::Progress;
-use super::{Archive, Failed, checked_index, log_after};
+use super::{Archive, FailedAttempt, checked_index, log_base};
 use crate::backup::{EntryWriter, Header, on_lane};
 use crate::config::GROUP;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// The bytes of entries that are read at once. The loop has to look up each of them.
+/// The number of log bytes to read per batch. Batches are limited because the event loop must look
+/// up the position of every entry.
 const READ_BYTES: u64 = 512 * 1024;
-/// The same in the search for a client's write, which mostly ends at the first entry.
-const SEARCHED_BYTES: u64 = 16 * 1024;
+/// The number of log bytes to read per batch when searching for a client write. The batch is small
+/// because the first entry usually ends the search.
+const SEARCH_BYTES: u64 = 16 * 1024;
 const STOPPED: &str = "the node is stopping";
 
-/// An error is a text for people.
+/// The result of an upload step, with a human-readable error message.
 type Outcome<T> = Result<T, String>;
 
 impl Node {
-    /// Starts this node's work on the archive, which rests unless [`crate::Config::backups`] has
-    /// one. The caller carries out the errands, those of the shards too. Call it once, on the
-    /// node's thread.
+    /// Starts the archive upload task, which is idle unless [`crate::Config::backups`] enables
+    /// archiving. Returns the I/O requests that the caller must execute against the backup
+    /// location, including the requests of this node's shards. Call this once, on the node's
+    /// thread.
     pub fn archive_errands(&self) -> mpsc::Receiver<Errand> {
-        // An attempt packs nothing until its errand is taken. So this also limits the memory of all
-        // shards together.
+        // An upload compresses nothing until the channel accepts its request, so a capacity of one
+        // also limits the combined upload memory of all shards.
         let (errands, receiver) = mpsc::channel(1);
-        self.send_errands_to(errands);
+        self.start_upload_task(errands);
         receiver
     }
 
-    pub(crate) fn send_errands_to(&self, errands: mpsc::Sender<Errand>) {
+    pub(crate) fn start_upload_task(&self, errands: mpsc::Sender<Errand>) {
         self.with(|it| it.health.archive.errands = Some(errands.clone()));
-        let (tasks, turn) =
-            self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.turn)));
-        let mut attempt = Attempt { node: self.clone(), errands, place: None };
+        let (tasks, wakeup) =
+            self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.wakeup)));
+        let mut attempt = Attempt { node: self.clone(), errands, location: None };
         tasks.spawn(Box::pin(async move {
             loop {
-                turn.notified().await;
-                attempt.place = attempt.node.with(|it| it.health.archive.place());
+                wakeup.notified().await;
+                attempt.location = attempt.node.with(|it| it.health.archive.location());
                 let outcome = attempt.run().await;
                 attempt.end(outcome);
             }
@@ -61,57 +66,71 @@ impl Node {
 struct Attempt {
     node: Node,
     errands: mpsc::Sender<Errand>,
-    /// The place when it began.
-    place: Option<u64>,
+    /// The hash of the backup location that was configured when this attempt started.
+    location: Option<u64>,
 }
 
 impl Attempt {
-    /// Notes that the attempt has moved. Fails if it is no longer about the archive's place.
+    /// Records that the attempt has made progress, and runs `act`. Fails if the configured backup
+    /// location has changed since the attempt started.
     fn step<T>(&self, act: impl FnOnce(&mut Archive, &Replica) -> T) -> Outcome<T> {
         self.node.with(|Driver { health, replica, .. }| {
-            if self.place.is_none() || health.archive.place() != self.place {
+            if self.location.is_none() || health.archive.location() != self.location {
                 return Err("the settings have changed".to_owned());
             }
-            health.archive.moved_at = Some(replica.now());
+            health.archive.last_progress_at = Some(replica.now());
             Ok(act(&mut health.archive, replica))
         })
     }
 
     fn end(&self, outcome: Outcome<()>) {
-        // With other settings, the outcome says nothing any more.
-        drop(self.step(|Archive { known, counts, .. }, replica| {
-            let in_a_row = known.failed.take().map_or(1, |it| it.in_a_row.saturating_add(1));
+        // If the backup location has changed, the outcome is irrelevant, so ignore the error from
+        // `step`.
+        drop(self.step(|Archive { state, counts, .. }, replica| {
+            let consecutive = state.failed.take().map_or(1, |it| it.consecutive.saturating_add(1));
             if let Err(why) = outcome {
                 tracing::warn!("can't add to the archive: {why}");
-                // The file may be there all the same.
-                (known.seen_end, counts.failures) = (None, counts.failures + 1);
-                known.failed = Some(Failed { why, at: replica.now(), in_a_row });
+                // A failed upload may still have stored its file, so list the location again next
+                // time.
+                state.verified_end = None;
+                counts.failures += 1;
+                state.failed = Some(FailedAttempt { why, at: replica.now(), consecutive });
             }
         }));
-        self.node.with(|it| (it.health.archive.moved_at, it.health.archive.told) = (None, None));
+        self.node.with(|driver| {
+            driver.health.archive.last_progress_at = None;
+            driver.health.archive.last_report = None;
+        });
     }
 
     async fn run(&self) -> Outcome<()> {
-        let (reach, seen_end) = self.step(|it, _| (it.known.progress.reach, it.known.seen_end))?;
-        let Some(told) = reach.map(|reach| reach.end.index) else {
-            return self.find().await.map(drop);
+        let (reach, verified_end) =
+            self.step(|it, _| (it.state.progress.reach, it.state.verified_end))?;
+        let Some(reported_end) = reach.map(|reach| reach.end.index) else {
+            return self.find_end().await.map(drop);
         };
-        if self.settle_upkeep().await? {
+        if self.skip_housekeeping().await? {
             return Ok(());
         }
-        // Only the destination counts. It has less than was told if files were removed, or if this
-        // member sees another directory.
-        let found = if seen_end == Some(told) { told } else { self.find().await? };
+        // Verify the gossiped end of the archive against the backup location. The location has
+        // fewer entries if files were deleted, or if the path is a different directory on this
+        // host.
+        let found =
+            if verified_end == Some(reported_end) { reported_end } else { self.find_end().await? };
         let next = self.step(|archive, replica| {
-            if archive.archived() > told || !archive.can_go_on(replica) {
+            if archive.archived() > reported_end || !archive.can_upload(replica) {
                 return None;
             }
-            let after = found.max(log_after(replica));
-            let mut end = archive.known.marks.end_of_file(replica, Index(after))?;
+            let after = found.max(log_base(replica));
+            let mut end = archive.state.marks.end_of_file(replica, Index(after))?;
+            assert!(end.index.0 > after, "an archive file contains at least one entry");
             if after > found {
-                // Order matters: the answer to the file after the gap may be lost.
-                let missing = Gap { first: if told == 0 { 0 } else { found + 1 }, last: after };
-                archive.learn(Progress::of(Reach { missing, ..Reach::default() }, NodeId(0)));
+                // Order matters: record the gap before uploading the file that follows it, because
+                // the upload may succeed without being acknowledged.
+                let missing =
+                    Gap { first: if reported_end == 0 { 0 } else { found + 1 }, last: after };
+                archive
+                    .merge_progress(Progress::of(Reach { missing, ..Reach::default() }, NodeId(0)));
             }
             if planted::is(Planted::UncommittedArchived) {
                 end.index = replica.group()?.last().0;
@@ -128,10 +147,11 @@ impl Attempt {
         self.node.with(|it| it.local.identity.cluster.to_string())
     }
 
-    /// Asks the destination for the last entry of the archive.
-    async fn find(&self) -> Outcome<u64> {
+    /// Lists the backup location, and returns the index of the last archived entry.
+    async fn find_end(&self) -> Outcome<u64> {
         let since = self.node.with(|Driver { local, replica, health, .. }| {
-            let (checked, archived) = (checked_index(local, replica), health.archive.archived());
+            let checked = checked_index(local, replica);
+            let archived = health.archive.archived();
             if archived == 0 { checked } else { checked.min(archived) }
         });
         let (done, answer) = oneshot::channel();
@@ -139,35 +159,40 @@ impl Attempt {
         self.errands.send(errand).await.map_err(|_| STOPPED)?;
         let reach = answer.await.map_err(|_| STOPPED)??;
         self.step(|archive, _| {
-            archive.known.seen_end = Some(reach.end.index);
-            archive.learn(Progress::of(reach, NodeId(0)));
+            archive.state.verified_end = Some(reach.end.index);
+            archive.merge_progress(Progress::of(reach, NodeId(0)));
             reach.end.index
         })
     }
 
-    /// True if only the upkeep of an idle cluster waits, which is not worth a file.
-    async fn settle_upkeep(&self) -> Outcome<bool> {
+    /// Skips the upload and returns true if all pending entries are housekeeping writes, which even
+    /// an idle cluster produces. These entries are included in the next file.
+    async fn skip_housekeeping(&self) -> Outcome<bool> {
         let waiting = self.step(|archive, replica| {
-            let settled = archive.known.progress.settled;
-            let may_be_idle = settled >= log_after(replica) && !archive.is_pressing(replica);
+            let settled = archive.state.progress.settled;
+            let may_be_idle = settled >= log_base(replica) && !archive.has_large_backlog(replica);
             may_be_idle.then(|| (Index(settled), replica.applied()))
         })?;
         let Some((mut after, last)) = waiting else { return Ok(false) };
         while after < last {
-            let reader = self.reader(after, last, SEARCHED_BYTES)?;
+            let reader = self.reader(after, last, SEARCH_BYTES)?;
             let search = move || {
                 let entries = reader.read().map_err(unreadable)?;
-                let last = entries.last().filter(|_| entries.iter().all(logged::is_upkeep));
-                Ok(last.map(|entry| entry.index))
+                if !entries.iter().all(logged::is_upkeep) {
+                    return Ok(None);
+                }
+                Ok(entries.last().map(|entry| entry.index))
             };
             let Some(index) = self.on_lane(search).await? else { return Ok(false) };
             after = index;
         }
-        self.step(|archive, _| archive.learn(Progress { settled: last.0, ..Progress::default() }))?;
+        self.step(|archive, _| {
+            archive.merge_progress(Progress { settled: last.0, ..Progress::default() });
+        })?;
         Ok(true)
     }
 
-    /// Prepares to read the first of the entries after `after`, up to `last`.
+    /// Creates a reader for one batch of about `bytes` bytes from the log range (`after`, `last`].
     fn reader(&self, after: Index, last: Index, bytes: u64) -> Outcome<LogReader> {
         self.step(|_, replica| {
             let log = replica.group().ok_or(STOPPED)?.log().borrow();
@@ -179,23 +204,22 @@ impl Attempt {
         &self,
         work: impl FnOnce() -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
-        let (sender, worked) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         on_lane(&self.node, Box::new(move || drop(sender.send(work()))));
-        worked.await.map_err(|_| STOPPED)?
+        result.await.map_err(|_| STOPPED)?
     }
 
     async fn store(&self, after: Index, mark: Mark) -> Outcome<()> {
         let end = Point { index: mark.index.0, at_ms: mark.timestamp_ms };
         let run = Run { cluster: self.cluster(), first: after.next().0, end };
         let token = self.node.with(|it| it.local.env.rng.next_u64());
-        let ((sender, pieces), (done, answer)) = (mpsc::channel(1), oneshot::channel());
-        self.errands
-            .send(Errand::Store { run, token, pieces, done })
-            .await
-            .map_err(|_| STOPPED)?;
+        let (sender, pieces) = mpsc::channel(1);
+        let (done, answer) = oneshot::channel();
+        self.errands.send(Errand::Store { run, token, pieces, done }).await.map_err(|_| STOPPED)?;
         let packed = self.pack(after, mark, &sender).await;
         if let Err(why) = &packed {
-            // If the taker has failed first, its own reason is the answer.
+            // Abort the upload. If the receiver has already failed, its own error is reported
+            // below.
             drop(sender.send(Err(Error::not_applied(why.clone()))).await);
         }
         drop(sender);
@@ -203,14 +227,15 @@ impl Attempt {
         let bytes = packed?;
         tracing::debug!(first = after.next().0, last = end.index, bytes, "archived");
         self.step(|archive, replica| {
-            archive.known.seen_end = Some(end.index);
+            archive.state.verified_end = Some(end.index);
             archive.counts.files += 1;
             archive.counts.bytes += bytes;
-            archive.learn(Progress::of(Reach { end, ..Reach::default() }, replica.node()));
+            archive.merge_progress(Progress::of(Reach { end, ..Reach::default() }, replica.node()));
         })
     }
 
-    /// Sends the file of the entries after `after`, as fast as it is taken. Returns its size.
+    /// Compresses the entries in (`after`, `end`] into an archive file, and streams the file to
+    /// `pieces` with backpressure. Returns the file size.
     async fn pack(
         &self,
         mut after: Index,
@@ -223,7 +248,8 @@ impl Attempt {
         let term = term.ok_or_else(|| unreadable("it was cut"))?;
         let header = Header { cluster, group: GROUP.0, index, term, timestamp_ms, taken_ms: 0 };
         let (writer, mut piece) = EntryWriter::new(&header, after).map_err(|it| it.to_string())?;
-        let (mut writer, mut bytes) = (Some(Box::new(writer)), 0);
+        let mut writer = Some(Box::new(writer));
+        let mut bytes = 0;
         while let Some(mut packing) = writer {
             let needs_more = packing.is_drained() && after < index;
             let reader = needs_more.then(|| self.reader(after, index, READ_BYTES)).transpose()?;

@@ -1,8 +1,9 @@
-//! A file of the archive: consecutive committed entries, in the blocks of [a backup](super::file).
+//! Encodes and decodes archive files, which store consecutive committed log entries in the block
+//! format of a [backup](super::file).
 //!
 //! ```text
 //! { term u64 | entry kind u8 | length u32 | entry } ...     one for each index after the base
-//! digest u64                                                of the state after the last one
+//! digest u64                                                of the state after the last entry
 //! ```
 //!
 //! Numbers are little endian. An entry may span many blocks.
@@ -18,16 +19,16 @@ use super::file::{BLOCK_BYTES, BackupError, Header, Kind, Packer, Unpacker, dama
 
 const HEAD_BYTES: usize = 13;
 const DIGEST_BYTES: usize = 8;
-/// No frame between members is longer, so no entry is.
+/// An upper bound on the size of a log entry, which must fit into one frame of the peer protocol.
 const ENTRY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Packs entries, a block at a time.
+/// Compresses log entries into an archive file, one block at a time.
 pub struct EntryWriter {
     packer: Packer,
     entries: VecDeque<LogEntry>,
-    /// What is left of the entry that the last block has ended in.
+    /// The remaining bytes of an entry that did not fit into the previous block.
     rest: Bytes,
-    /// Not packed yet.
+    /// Encoded bytes that have not been compressed yet.
     raw: Vec<u8>,
 }
 
@@ -38,7 +39,8 @@ impl std::fmt::Debug for EntryWriter {
 }
 
 impl EntryWriter {
-    /// Begins the file of the entries after `base`, up to that of `header`. Also returns its start.
+    /// Starts an archive file for the entries in (`base`, `header.index`]. Returns the writer and
+    /// the encoded file header.
     ///
     /// # Errors
     /// There is no memory for the compressor.
@@ -47,17 +49,17 @@ impl EntryWriter {
         Ok((Self { packer, entries: VecDeque::new(), rest: Bytes::new(), raw: Vec::new() }, start))
     }
 
-    /// Takes the next entries.
+    /// Queues the next entries for compression.
     pub fn add(&mut self, entries: Vec<LogEntry>) {
         self.entries.extend(entries);
     }
 
-    /// True when [`EntryWriter::pack`] has taken all that was added.
+    /// Returns true if [`EntryWriter::pack`] has consumed all queued entries.
     pub fn is_drained(&self) -> bool {
         self.entries.is_empty() && self.rest.is_empty()
     }
 
-    /// Appends one block to `out`, if there is enough for one.
+    /// Appends one compressed block to `out`, if enough data is queued to fill a block.
     ///
     /// # Errors
     /// The compressor failed.
@@ -76,10 +78,12 @@ impl EntryWriter {
         }
         self.packer.block(self.raw.split_at(BLOCK_BYTES).0, out)?;
         self.raw.drain(..BLOCK_BYTES);
+        assert!(self.raw.len() < HEAD_BYTES, "only part of an entry header can overflow a block");
         Ok(())
     }
 
-    /// Appends the rest of the file. `digest` is that of the state after its last entry.
+    /// Appends the remaining blocks and the trailer to `out`. `digest` is the digest of the state
+    /// after the file's last entry.
     ///
     /// # Errors
     /// The compressor failed.
@@ -94,23 +98,24 @@ impl EntryWriter {
     }
 }
 
-/// Reads a file from front to back. It gives out no byte before the checksum of its block.
+/// Reads an archive file sequentially. It verifies each block's checksum before returning any data
+/// from that block.
 #[derive(Debug)]
 pub struct EntryReader<'a> {
     unpacker: Unpacker<'a>,
-    /// The entry before the next one.
+    /// The index of the last entry read. Initially the file's base index.
     index: Index,
-    /// What is left of the last block.
+    /// The unread bytes of the current block.
     block: Bytes,
 }
 
 impl<'a> EntryReader<'a> {
-    /// Reads the header.
+    /// Opens an archive file and reads its header.
     ///
     /// # Errors
-    /// [`BackupError`]; a whole backup is foreign.
+    /// [`BackupError`]. A full backup is rejected with [`BackupError::Foreign`].
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
-        match Unpacker::of_any_kind(input)? {
+        match Unpacker::open_any_kind(input)? {
             (unpacker, Kind::EntriesAfter(index)) => {
                 Ok(Self { unpacker, index, block: Bytes::new() })
             }
@@ -118,7 +123,7 @@ impl<'a> EntryReader<'a> {
         }
     }
 
-    /// The header, which is about the last entry.
+    /// Returns the file header, whose index, term and timestamp describe the file's last entry.
     pub fn header(&self) -> Header {
         self.unpacker.header()
     }
@@ -152,9 +157,12 @@ impl<'a> EntryReader<'a> {
         if self.index == self.header().index {
             return Ok(None);
         }
+        assert!(self.index < self.header().index, "reading stops at the file's last entry");
         self.index = self.index.next();
         let mut head = self.take(HEAD_BYTES)?;
-        let (term, kind, bytes) = (head.get_u64_le(), head.get_u8(), head.get_u32_le() as usize);
+        let term = head.get_u64_le();
+        let kind = head.get_u8();
+        let bytes = head.get_u32_le() as usize;
         if bytes > ENTRY_BYTES_MAX {
             return Err(damage(format!("entry {} can't be so long", self.index)));
         }
@@ -189,9 +197,11 @@ mod tests {
         (5..).zip(lengths).map(entry).collect()
     }
 
-    /// Its header says that it ends with entry `last`.
+    /// Encodes `entries` as an archive file whose header declares `last` as the last index.
     fn written(entries: &[LogEntry], last: u64) -> Vec<u8> {
-        let (cluster, index, term) = (ClusterId(7), Index(last), Term(2));
+        let cluster = ClusterId(7);
+        let index = Index(last);
+        let term = Term(2);
         let header = Header { cluster, group: 1, index, term, timestamp_ms: 9, taken_ms: 0 };
         let (mut writer, mut file) = EntryWriter::new(&header, Index(4)).unwrap();
         for entry in entries {
@@ -214,8 +224,9 @@ mod tests {
         let file = written(&entries(&[0, 2]), 6);
         assert_eq!(file[20..28], [2, 7, 1, 6, 2, 9, 4, 0]);
         let mut input = file.as_slice();
-        let raw = Unpacker::of_any_kind(&mut input).unwrap().0.block().unwrap().unwrap();
-        let (term, digest) = (2_u64.to_le_bytes(), 0xd1_u64.to_le_bytes());
+        let raw = Unpacker::open_any_kind(&mut input).unwrap().0.block().unwrap().unwrap();
+        let term = 2_u64.to_le_bytes();
+        let digest = 0xd1_u64.to_le_bytes();
         assert_eq!(raw, [&term[..], &[0; 5], &term, &[1, 2, 0, 0, 0, 0, 1], &digest].concat());
     }
 

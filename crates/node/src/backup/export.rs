@@ -8,39 +8,41 @@ use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::{RdbError, RdbFile};
 
 use super::parts::Holding;
-use super::stream::{Failed, Pieces, barrier, stream};
+use super::stream::{ChunkSource, StreamError, barrier, stream};
 use crate::node::Node;
 
-/// The most exports at a time. Each holds a frozen state, which keeps alive all values that are
-/// overwritten meanwhile.
+/// The limit on concurrent RDB exports. Each export holds a frozen view of the state, which retains
+/// all values that are overwritten during the export.
 const EXPORTS_MAX: usize = 4;
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 
 struct ExportStream {
     file: RdbFile,
     stage: Stage,
-    _counted: Arc<()>,
+    _permit: Arc<()>,
 }
 
 enum Stage {
     Writing,
-    /// The export has failed for this reason. The file's last bytes, which state it, are written.
-    BrokenOff(String),
+    /// The export has failed for this reason, and the final chunk that reports the reason has been
+    /// produced.
+    Aborted(String),
     Complete,
 }
 
-impl Pieces for ExportStream {
+impl ChunkSource for ExportStream {
     const NAME: &str = "export";
 
-    fn next(&mut self) -> Result<Option<Bytes>, Failed> {
+    fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         match &self.stage {
             Stage::Writing => {}
-            Stage::BrokenOff(reason) => return Err(Failed::NoForm(reason.clone())),
+            Stage::Aborted(reason) => return Err(StreamError::Unrepresentable(reason.clone())),
             Stage::Complete => return Ok(None),
         }
         loop {
-            return match self.file.next_part(PIECE_BYTES) {
-                // A large value is being measured.
+            return match self.file.next_part(CHUNK_BYTES) {
+                // An empty chunk means that the encoder is still computing the size of a large
+                // value.
                 Ok(Some(part)) if part.is_empty() => continue,
                 Ok(Some(part)) => Ok(Some(part.into())),
                 Ok(None) => {
@@ -51,7 +53,7 @@ impl Pieces for ExportStream {
                 Err(RdbError::NoForm(what)) => {
                     let reason = format!("{what}; name another server with `quorate export --for`");
                     let last = self.file.break_off(&reason);
-                    self.stage = Stage::BrokenOff(reason);
+                    self.stage = Stage::Aborted(reason);
                     Ok(Some(last.into()))
                 }
             };
@@ -70,10 +72,11 @@ pub(crate) async fn export(
 }
 
 impl Node {
-    /// The file of this root or shard in the export of a cluster, and which keys it has.
+    /// Starts this group's RDB file for the export of a sharded cluster. Also returns the hash
+    /// slots that the file covers.
     ///
     /// # Errors
-    /// As for any export.
+    /// The read barrier failed, this member has no state yet, or too many exports are running.
     pub async fn export_part(
         &self,
         export: Export,
@@ -85,16 +88,19 @@ impl Node {
 }
 
 fn begin(node: Node, export: Export) -> Result<Backup, Error> {
-    let (index, exporting) = {
+    let (index, source) = {
         let driver = node.driver.borrow();
-        if Arc::strong_count(&driver.exports) > EXPORTS_MAX {
+        let running = Arc::strong_count(&driver.exports) - 1;
+        assert!(running <= EXPORTS_MAX, "every export is admitted by the check below");
+        if running == EXPORTS_MAX {
             let reason = format!("this node is sending {EXPORTS_MAX} RDB files already");
             return Err(Error::Overloaded { reason: reason.into() });
         }
         let replica = &driver.replica;
-        let (file, _counted) = (replica.keyspace().rdb_file(export), Arc::clone(&driver.exports));
+        let file = replica.keyspace().rdb_file(export);
+        let _permit = Arc::clone(&driver.exports);
         let file = if driver.local.is_shard() { file.without_libraries() } else { file };
-        (replica.applied().0, ExportStream { file, stage: Stage::Writing, _counted })
+        (replica.applied().0, ExportStream { file, stage: Stage::Writing, _permit })
     };
-    Ok(stream(node, index, exporting, None))
+    Ok(stream(node, index, source, None))
 }

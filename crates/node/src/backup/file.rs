@@ -1,4 +1,4 @@
-//! The backup file.
+//! Encodes, decodes and verifies backup files.
 //!
 //! ```text
 //! "QUORBKUP" | format u32 | header length u32 | header crc32c u32 | header
@@ -6,18 +6,18 @@
 //! 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw bytes u64
 //! ```
 //!
-//! Numbers outside of the header are little endian. The header is varints: kind, cluster, group,
-//! index, term, timestamp, base index, creation time. Together the blocks hold the stream of
-//! [`quorate_keyspace::snapshot`]. Only the creation time depends on the node: after the header,
-//! two backups of one index are the same bytes. (Format 1 has no creation time.)
+//! Numbers outside the header are little endian. The header consists of varints: kind, cluster,
+//! group, index, term, timestamp, base index and creation time (absent in format 1). The
+//! concatenated blocks contain the stream of [`quorate_keyspace::snapshot`]. Only the creation time
+//! depends on the node, so two backups of the same index are identical after the header.
 //!
-//! Kind 1 is a whole state. Kind 2 is a file of the archive: [the entries](super::entries) after
-//! the base index, up to the index. Kind 3 begins the backup of [a cluster with
-//! shards](super::parts). A file is written without seeking, so it can go to a pipe or, in parts,
+//! Kind 1 is a full backup. Kind 2 is an archive file, which contains the [entries](super::entries)
+//! after the base index, up to the index. Kind 3 starts the backup of a [sharded](super::parts)
+//! cluster. A file is written without seeking, so it can be sent to a pipe or as a multipart upload
 //! to an object store.
 //!
-//! In a file that etcd's clients have saved, zeros follow up to a multiple of 512 bytes, and then
-//! the SHA-256 of all that. They accept no other end.
+//! A file saved by an etcd client is padded with zeros to a multiple of 512 bytes, followed by the
+//! SHA-256 of all preceding bytes, because etcd clients require this suffix.
 
 use std::io::{self, Read};
 
@@ -32,48 +32,49 @@ use super::parts::Contents;
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 2;
 /// The first format, which has no creation time.
-const TIMELESS: u32 = 1;
+const FORMAT_WITHOUT_TIME: u32 = 1;
 const FULL: u64 = 1;
 const ENTRIES: u64 = 2;
 const WITH_SHARDS: u64 = 3;
-/// Bytes of a block before they are compressed; only the first and the last one are smaller.
+/// The maximum uncompressed size of a block in a backup file.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
-/// More than zstd can make of a block. A longer block is damaged.
+/// An upper bound on the compressed size of a block. A larger length indicates corruption.
 const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
-/// The first full block ends within this many bytes of the file: zstd adds at most a 256th.
+/// The first full block ends within this many bytes from the start of the file, because zstd
+/// expands incompressible data by at most 1/256.
 pub const START_BYTES: u64 = (BLOCK_BYTES + BLOCK_BYTES / 64) as u64;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const TRAILER_BYTES: usize = 24;
-/// etcd's clients pad a saved file to a multiple of this, and append a digest.
+/// A backup saved by an etcd client is padded to a multiple of this size, and ends with a digest.
 const ETCD_SECTOR_BYTES: u64 = 512;
 const ETCD_DIGEST_BYTES: u64 = 32;
 /// The default level of zstd.
 const LEVEL: i32 = 3;
-/// Every write pays for the compression of its entry, so entries get one of the fast levels.
-const LEVEL_OF_ENTRIES: i32 = -1;
+/// Archive files use a fast zstd level, because every write to the database is compressed.
+const ARCHIVE_LEVEL: i32 = -1;
 
-/// What a file holds.
+/// The type of content in a backup or archive file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     State,
-    /// The entries after this one.
+    /// An archive file with the log entries that follow this index.
     EntriesAfter(Index),
-    /// The states of a root and of its shards.
+    /// A backup of the root group and all shards.
     WithShards,
 }
 
 /// The header of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster of which it was made.
+    /// The ID of the cluster that was backed up.
     pub cluster: ClusterId,
-    /// Its group.
+    /// The ID of the Raft group that was backed up.
     pub group: u64,
-    /// The last entry that is in it.
+    /// The index of the last log entry that the file includes.
     pub index: Index,
-    /// The term of that entry.
+    /// The term of the last log entry that the file includes.
     pub term: Term,
-    /// The leader's clock at the last entry that carried it, Unix milliseconds.
+    /// The leader's timestamp in the last included entry that has one, in Unix milliseconds.
     pub timestamp_ms: u64,
     /// The creation time by the node's clock, in Unix milliseconds; 0 if unknown.
     pub taken_ms: u64,
@@ -82,30 +83,31 @@ pub struct Header {
 /// Why a file can't be used as a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It can't be read.
+    /// Reading the file failed.
     #[error("can't read the backup: {0}")]
     Io(#[source] io::Error),
     /// The file is not a Quorate backup.
     #[error("this is no backup of Quorate")]
     Foreign,
-    /// The file is a part of an archive.
+    /// The file contains archived log entries instead of a full backup.
     #[error("this is a file of an archive: name its directory or prefix, and a target in it")]
     Entries,
-    /// Made by a newer version, or of a kind that this one does not know.
+    /// The file has a format or kind that this version does not support.
     #[error("the backup has {0}, which this version does not know; use the version that made it")]
     Version(String),
-    /// The file has changed since it was made.
+    /// The file is corrupt.
     #[error("the backup is damaged: {0}; nothing of it can be trusted")]
     Damage(String),
     /// The file is truncated.
     #[error("the backup is not whole: it ends early")]
     Short,
-    /// The keys that were given do not fit the file, which may be good.
+    /// The supplied encryption keys do not match the file. The file itself may be intact.
     #[error("{0}")]
     Key(String),
 }
 
-/// A reader that decrypts can only fail with an [`io::Error`], so it puts its finding into one.
+/// Unwraps a [`BackupError`] that a decrypting reader has wrapped in an [`io::Error`], the only
+/// error type that [`Read`] allows.
 impl From<io::Error> for BackupError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(Self::Io)
@@ -117,8 +119,8 @@ pub(super) fn damage(what: impl Into<String>) -> BackupError {
 }
 
 impl Header {
-    /// The start of a file. The numbers `more` end its header.
-    pub(super) fn encode(&self, kind: Kind, more: &[u64]) -> Vec<u8> {
+    /// Encodes the start of a file, and appends `extra_fields` to the standard header fields.
+    pub(super) fn encode(&self, kind: Kind, extra_fields: &[u64]) -> Vec<u8> {
         let (kind, base) = match kind {
             Kind::State => (FULL, 0),
             Kind::EntriesAfter(base) => (ENTRIES, base.0),
@@ -137,7 +139,9 @@ impl Header {
         ] {
             put_varint(&mut header, number);
         }
-        more.iter().for_each(|number| put_varint(&mut header, *number));
+        for number in extra_fields {
+            put_varint(&mut header, *number);
+        }
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&length(&header).to_le_bytes());
@@ -168,7 +172,7 @@ impl Header {
             (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
             _ => return Err(damage("its base index does not fit")),
         };
-        if format != TIMELESS {
+        if format != FORMAT_WITHOUT_TIME {
             header.taken_ms = number()?;
         }
         let mut contents = Contents { header, ..Contents::default() };
@@ -184,12 +188,13 @@ pub(super) fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 
-/// Includes the block's position, so that a misplaced block counts as damage.
+/// Computes a block's checksum. It includes the block number, so that reordered blocks are detected
+/// as corruption.
 fn checksum(number: u64, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), bytes)
 }
 
-/// Compresses the stream into the blocks of the file.
+/// Compresses a byte stream into the checksummed blocks of a backup file.
 pub(super) struct Packer {
     blocks: u64,
     raw_bytes: u64,
@@ -200,12 +205,12 @@ pub(super) struct Packer {
 impl Packer {
     /// Returns a packer and the encoded header, with which the file begins.
     pub(super) fn new(header: &Header, kind: Kind) -> io::Result<(Self, Vec<u8>)> {
-        let level = if kind == Kind::State { LEVEL } else { LEVEL_OF_ENTRIES };
+        let level = if kind == Kind::State { LEVEL } else { ARCHIVE_LEVEL };
         let zstd = zstd::bulk::Compressor::new(level)?;
         Ok((Self { blocks: 0, raw_bytes: 0, hash: Xxh3::new(), zstd }, header.encode(kind, &[])))
     }
 
-    /// The next block.
+    /// Compresses `raw` and appends it to `out` as the next block.
     pub(super) fn block(&mut self, raw: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         assert!(raw.len() <= BLOCK_BYTES && !raw.is_empty(), "a block of the right size");
         let packed = self.zstd.compress(raw)?;
@@ -219,7 +224,7 @@ impl Packer {
         Ok(())
     }
 
-    /// The file's end.
+    /// Appends the end marker and the trailer to `out`.
     pub(super) fn end(&self, out: &mut Vec<u8>) {
         let mut trailer = Vec::with_capacity(TRAILER_BYTES);
         for number in [self.blocks, self.raw_bytes, self.hash.digest()] {
@@ -231,20 +236,20 @@ impl Packer {
     }
 }
 
-/// Reads a file from front to back, checking everything. With shards it reads the root's part, and
-/// then one part after each [`Unpacker::next_shard`].
+/// Reads a backup file sequentially and verifies all checksums. In a sharded backup, it starts with
+/// the root group's part, and [`Unpacker::next_shard`] advances to the next part.
 pub struct Unpacker<'a> {
     input: Box<dyn Read + 'a>,
     contents: Contents,
-    part: Reading,
+    part: PartState,
     raw_bytes: u64,
     file_bytes: u64,
     zstd: zstd::bulk::Decompressor<'static>,
 }
 
-/// The part that is being read. Without shards it is the whole file.
+/// The read progress within one group's part of a backup. An unsharded backup has a single part.
 #[derive(Default)]
-struct Reading {
+struct PartState {
     shard: ShardId,
     header: Header,
     blocks: u64,
@@ -265,24 +270,27 @@ impl<'a> Unpacker<'a> {
     /// # Errors
     /// [`BackupError`].
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
-        match Self::of_any_kind(input)? {
+        match Self::open_any_kind(input)? {
             (unpacker, Kind::State) => Ok(unpacker),
-            (mut unpacker, Kind::WithShards) => unpacker.begin(ShardId::ROOT).map(|()| unpacker),
+            (mut unpacker, Kind::WithShards) => {
+                unpacker.begin_part(ShardId::ROOT).map(|()| unpacker)
+            }
             (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),
         }
     }
 
-    pub(super) fn of_any_kind(input: impl Read + 'a) -> Result<(Self, Kind), BackupError> {
+    pub(super) fn open_any_kind(input: impl Read + 'a) -> Result<(Self, Kind), BackupError> {
         let mut unpacker = Self {
             input: Box::new(input),
             contents: Contents::default(),
-            part: Reading::default(),
+            part: PartState::default(),
             raw_bytes: 0,
             file_bytes: 0,
             zstd: zstd::bulk::Decompressor::new()?,
         };
         let (contents, kind) = unpacker.read_header()?;
-        (unpacker.part.header, unpacker.contents) = (contents.header, contents);
+        unpacker.part.header = contents.header;
+        unpacker.contents = contents;
         Ok((unpacker, kind))
     }
 
@@ -295,34 +303,40 @@ impl<'a> Unpacker<'a> {
             Ok(_) | Err(BackupError::Short) => return Err(BackupError::Foreign),
             Err(error) => return Err(error),
         }
-        let format = self.number()?;
-        if !(TIMELESS..=FORMAT).contains(&format) {
+        let format = self.read_u32()?;
+        if !(FORMAT_WITHOUT_TIME..=FORMAT).contains(&format) {
             return Err(BackupError::Version(format!("format {format}")));
         }
-        let (bytes, sum) = (self.number()?, self.number()?);
+        let bytes = self.read_u32()?;
+        let stored_crc = self.read_u32()?;
         if bytes as usize > HEADER_BYTES_MAX {
             return Err(damage("the header is too long"));
         }
         let bytes = self.take(bytes as usize)?;
-        if crc32c::crc32c(&bytes) != sum {
+        if crc32c::crc32c(&bytes) != stored_crc {
             return Err(damage("the header's checksum is wrong"));
         }
         Header::decode(format, bytes)
     }
 
-    /// Reads the header of the part of `shard`, which must be the one that the file announces.
-    fn begin(&mut self, shard: ShardId) -> Result<(), BackupError> {
-        self.part = Reading { shard, ..Reading::default() };
-        let (Contents { header, .. }, kind) = self.read_header().map_err(|it| self.named(it))?;
-        if kind != Kind::State || !self.contents.has(shard, &header) {
-            return Err(self.named(damage("its part is of another shard or another backup")));
+    /// Reads the header of the part for `shard`, and checks it against the file's table of
+    /// contents.
+    fn begin_part(&mut self, shard: ShardId) -> Result<(), BackupError> {
+        assert!(shard.0 <= self.contents.count(), "reading stops after the last listed shard");
+        self.part = PartState { shard, ..PartState::default() };
+        let (Contents { header, .. }, kind) =
+            self.read_header().map_err(|it| self.add_shard_name(it))?;
+        if kind != Kind::State || !self.contents.matches_part(shard, &header) {
+            return Err(
+                self.add_shard_name(damage("its part is of another shard or another backup"))
+            );
         }
         self.part.header = header;
         Ok(())
     }
 
-    /// Says in which part `error` was found, if there are several.
-    fn named(&self, error: BackupError) -> BackupError {
+    /// Adds the name of the current shard to a corruption error, if the backup is sharded.
+    fn add_shard_name(&self, error: BackupError) -> BackupError {
         let what = match error {
             error if self.contents.shards.is_empty() => return error,
             BackupError::Damage(what) => what,
@@ -333,34 +347,35 @@ impl<'a> Unpacker<'a> {
         damage(format!("{}: {what}", self.part.shard.name()))
     }
 
-    /// Checks what is left of this part, and goes on to that of the next shard. Returns false at
-    /// the end of the file.
+    /// Verifies the rest of the current part, and advances to the next shard's part. Returns false
+    /// at the end of the file.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn next_shard(&mut self) -> Result<bool, BackupError> {
         while self.block()?.is_some() {}
+        assert!(self.part.has_ended, "a part's trailer is verified before the next part is read");
         if self.is_last_part() {
             return Ok(false);
         }
-        self.begin(ShardId(self.part.shard.0 + 1)).map(|()| true)
+        self.begin_part(ShardId(self.part.shard.0 + 1)).map(|()| true)
     }
 
     fn is_last_part(&self) -> bool {
         self.part.shard.0 == self.contents.count()
     }
 
-    /// What the whole file says of itself.
+    /// Returns the backup's table of contents.
     pub fn contents(&self) -> &Contents {
         &self.contents
     }
 
-    /// Whose part is being read. Without shards, that is the root.
+    /// Returns the shard whose part is being read, or [`ShardId::ROOT`] for an unsharded backup.
     pub fn shard(&self) -> ShardId {
         self.part.shard
     }
 
-    /// The header of that part.
+    /// Returns the header of the part of the backup that is being read.
     pub fn header(&self) -> Header {
         self.part.header
     }
@@ -370,7 +385,7 @@ impl<'a> Unpacker<'a> {
         self.file_bytes
     }
 
-    /// Bytes of the streams so far.
+    /// Returns the number of decompressed bytes read so far, across all parts.
     pub fn raw_bytes(&self) -> u64 {
         self.raw_bytes
     }
@@ -385,33 +400,38 @@ impl<'a> Unpacker<'a> {
         Ok(taken)
     }
 
-    fn number(&mut self) -> Result<u32, BackupError> {
+    fn read_u32(&mut self) -> Result<u32, BackupError> {
         let bytes = self.take(4)?;
         let bytes = bytes.first_chunk().ok_or(BackupError::Short)?;
         Ok(u32::from_le_bytes(*bytes))
     }
 
-    /// The data of the next block; `None` at the valid end of the part.
+    /// Returns the next decompressed block, or `None` once the current part's trailer is verified.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn block(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
-        if self.part.has_ended { Ok(None) } else { self.read_block().map_err(|it| self.named(it)) }
+        if self.part.has_ended {
+            Ok(None)
+        } else {
+            self.read_block().map_err(|it| self.add_shard_name(it))
+        }
     }
 
     fn read_block(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
-        let packed_bytes = self.number()?;
+        let packed_bytes = self.read_u32()?;
         if packed_bytes == 0 {
             return self.end().map(|()| None);
         }
         let number = self.part.blocks;
         let wrong = |what: &str| damage(format!("block {number}: {what}"));
-        let (raw_bytes, sum) = (self.number()?, self.number()?);
+        let raw_bytes = self.read_u32()?;
+        let stored_crc = self.read_u32()?;
         if packed_bytes > PACKED_BYTES_MAX || raw_bytes as usize > BLOCK_BYTES {
             return Err(wrong("it can't be so long"));
         }
         let packed = self.take(packed_bytes as usize)?;
-        if checksum(number, &packed) != sum {
+        if checksum(number, &packed) != stored_crc {
             return Err(wrong("its checksum is wrong"));
         }
         let raw = self.zstd.decompress(&packed, raw_bytes as usize);
@@ -427,9 +447,9 @@ impl<'a> Unpacker<'a> {
     }
 
     fn end(&mut self) -> Result<(), BackupError> {
-        let sum = self.number()?;
+        let stored_crc = self.read_u32()?;
         let trailer = self.take(TRAILER_BYTES)?;
-        if crc32c::crc32c(&trailer) != sum {
+        if crc32c::crc32c(&trailer) != stored_crc {
             return Err(damage("the end's checksum is wrong"));
         }
         let mut expected = Vec::with_capacity(TRAILER_BYTES);
@@ -445,8 +465,8 @@ impl<'a> Unpacker<'a> {
         }
         let padding = self.file_bytes.next_multiple_of(ETCD_SECTOR_BYTES) - self.file_bytes;
         let mut rest = Vec::new();
-        let most = padding + ETCD_DIGEST_BYTES + 1;
-        let found = self.input.by_ref().take(most).read_to_end(&mut rest)? as u64;
+        let limit = padding + ETCD_DIGEST_BYTES + 1;
+        let found = self.input.by_ref().take(limit).read_to_end(&mut rest)? as u64;
         // etcd's digest is not verified: our own checksums have already covered all data.
         let zeros = rest.iter().take_while(|byte| **byte == 0).count() as u64;
         if found > 0 && (found != padding + ETCD_DIGEST_BYTES || zeros < padding) {

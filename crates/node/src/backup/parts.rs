@@ -1,14 +1,15 @@
-//! The backup of a cluster with shards: one file with a part for each group
+//! Defines the backup of a sharded cluster: one file with a part for each Raft group
 //! (`docs/decisions/0072`).
 //!
 //! ```text
-//! header of kind 3 | the root's backup | that of shard 1 | that of shard 2 ...
+//! header of kind 3 | backup of the root group | backup of shard 1 | backup of shard 2 ...
 //! ```
 //!
-//! The first header is the root's, and goes on with varints: the versioned keys, the number of
-//! shards, for each its index, timestamp and keys, and then the slots: a shard and a number of
-//! slots for each run. So all states are frozen before the first byte, and the start of a file
-//! tells which entries of each archive follow it.
+//! The first header describes the root group, and continues with these varints: the number of
+//! versioned keys; the number of shards; the index, timestamp and key count of each shard; and the
+//! slot map, as a shard ID and a slot count for each run of slots. All groups must therefore be
+//! frozen before the first byte is written. In return, the header alone shows where replay of each
+//! group's archive must begin.
 
 use std::sync::Arc;
 
@@ -24,37 +25,38 @@ use quorate_keyspace::Keyspace;
 use tokio::sync::mpsc;
 
 use super::file::{Header, Kind};
-use super::stream::{PIECES_MAX, Reader, barrier, freeze, pump};
+use super::stream::{QUEUED_CHUNKS_MAX, Reader, barrier, freeze, pump};
 use crate::node::Node;
 use crate::shards::cluster_of_shard;
 
-/// What a backup has of one shard.
+/// The summary of one shard in the header of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Its last entry.
+    /// The index and timestamp of the shard's last log entry included in the backup.
     pub state: Point,
-    /// The keys of all its databases.
+    /// The number of keys in the shard, summed over all databases.
     pub keys: u64,
 }
 
 impl Part {
-    /// That of a shard with this state.
+    /// Summarizes the current state of a shard's keyspace.
     pub fn of(keyspace: &Keyspace) -> Self {
         let state = Point { index: keyspace.applied(), at_ms: keyspace.timestamp_ms() };
         Self { state, keys: keyspace.databases().iter().map(|row| row.keys).sum() }
     }
 }
 
-/// What the start of a backup says.
+/// The table of contents at the start of a backup file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// Its header; with shards, that of the root.
+    /// The backup's header. In a sharded cluster, it describes the root group.
     pub header: Header,
-    /// The shards, shard 1 first.
+    /// A summary of each shard, starting with shard 1. Empty for an unsharded cluster.
     pub shards: Vec<Part>,
-    /// With shards: how many versioned keys the root has.
+    /// The number of versioned (etcd) keys in the root group. Only set for a sharded cluster.
     pub versioned_keys: u64,
-    /// The slots of the shards. The root's state may be of another moment, and have another map.
+    /// The slots of each shard in this backup. The shard map inside the root group's part can
+    /// differ, because the groups are not frozen at the same instant.
     pub map: ShardMap,
 }
 
@@ -64,7 +66,7 @@ impl Contents {
         u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
     }
 
-    /// The cluster and the last entry of each group, the root first.
+    /// Returns the cluster ID and the last included log entry of each group, root group first.
     pub fn groups(&self) -> impl Iterator<Item = (ClusterId, Point)> {
         let Header { cluster, index, timestamp_ms, .. } = self.header;
         let states = self.shards.iter().map(|part| part.state);
@@ -74,13 +76,13 @@ impl Contents {
             .map(move |(state, shard)| (cluster_of_shard(cluster, ShardId(shard)), state))
     }
 
-    /// True if the part of `shard` may have this `header`.
-    pub(super) fn has(&self, shard: ShardId, header: &Header) -> bool {
+    /// Returns true if `header` matches the cluster ID and log position listed for `shard`.
+    pub(super) fn matches_part(&self, shard: ShardId, header: &Header) -> bool {
         let state = Point { index: header.index.0, at_ms: header.timestamp_ms };
         self.groups().nth(shard.0.into()) == Some((header.cluster, state))
     }
 
-    /// The bytes that come before the root's part; none without shards.
+    /// Encodes the file header that precedes the root group's part. Empty for an unsharded cluster.
     pub fn encode(&self) -> Vec<u8> {
         if self.shards.is_empty() {
             return Vec::new();
@@ -103,43 +105,49 @@ impl Contents {
         if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
             return Err(DecodeError::Range);
         }
-        let (mut ranges, mut next) = (vec![Vec::new(); self.shards.len()], 0);
+        let mut ranges = vec![Vec::new(); self.shards.len()];
+        let mut next = 0;
         while next < SLOTS {
-            let at = usize::try_from(from.varint()?).ok().and_then(|shard| shard.checked_sub(1));
+            let position =
+                usize::try_from(from.varint()?).ok().and_then(|shard| shard.checked_sub(1));
             let count = u16::try_from(from.varint()?).ok();
             let count = count.filter(|count| (1..=SLOTS - next).contains(count));
-            let (own, count) =
-                at.and_then(|at| ranges.get_mut(at)).zip(count).ok_or(DecodeError::Range)?;
-            own.push(next..=next + count - 1);
+            let count = count.ok_or(DecodeError::Range)?;
+            let shard_ranges =
+                position.and_then(|position| ranges.get_mut(position)).ok_or(DecodeError::Range)?;
+            shard_ranges.push(next..=next + count - 1);
             next += count;
         }
+        assert_eq!(next, SLOTS, "the accepted runs cover every slot exactly once");
         let slots = ranges.into_iter().map(Slots::new).collect::<Option<_>>();
         self.map = slots.and_then(ShardMap::new).ok_or(DecodeError::Range)?;
         Ok(())
     }
 }
 
-/// Which keys a frozen state has.
+/// Identifies the hash slots that a group owned when its state was frozen for a backup or export.
 #[derive(Clone, Debug)]
 pub struct Holding {
-    /// How many slots it serves. They only get fewer, so the number tells which.
+    /// The number of slots that the group owns. A group can only lose slots, so the count
+    /// identifies the set.
     pub slots: usize,
-    /// That of a root.
+    /// The shard map. Only meaningful for the root group.
     pub map: Arc<ShardMap>,
 }
 
-/// The state of one group, which waits for its turn in the file. Dropping it frees the state.
+/// A frozen view of one group's state, ready to be streamed into a backup file. Dropping this value
+/// releases the view.
 #[derive(Debug)]
 pub struct Frozen {
-    /// The header of its part.
+    /// The header of this group's part of the backup file.
     pub header: Header,
-    /// Its row in the table.
+    /// This group's summary for the backup's table of contents.
     pub part: Part,
-    /// How many versioned keys it has.
+    /// The number of versioned (etcd) keys in the group.
     pub versioned_keys: u64,
-    /// Its other keys.
+    /// The hash slots whose Redis keys the frozen state contains.
     pub holding: Holding,
-    /// Its part. Some pieces are empty.
+    /// The bytes of this group's part of the backup file, in chunks. Some chunks are empty.
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
@@ -153,29 +161,34 @@ impl Node {
         Ok(Holding { slots: replica.catalog().slots().count(), map })
     }
 
-    /// Freezes the state of this root or shard, when it is as recent as `consistency` requires.
+    /// Freezes this group's state for a backup, once the state is as recent as `consistency`
+    /// requires.
     ///
     /// # Errors
-    /// As for any read.
+    /// The read barrier failed, or this member has no usable state yet.
     pub async fn freeze(&self, consistency: Consistency, reader: Reader) -> Result<Frozen, Error> {
         barrier(self, consistency).await?;
         let holding = self.holding()?;
-        // The backup is not sent when this part is.
+        // Sending one part does not complete the client's backup. `Reader::Schedule` prevents the
+        // stream from recording a completed backup.
         let reader = if reader == Reader::Client { Reader::Schedule } else { reader };
-        let (header, making, beginning) = freeze(self, reader)?;
-        // While the queue is full, the task only watches the memory that the state keeps. So a
-        // machine packs one part at a time, however many shards it has.
-        let (sender, pieces) = mpsc::channel(PIECES_MAX);
+        let (header, source, first_chunk) = freeze(self, reader)?;
+        // Fill the queue with empty chunks, so that the task only monitors memory until the
+        // consumer reaches this part. A node thus compresses one part at a time, however many
+        // shards it has.
+        let (sender, pieces) = mpsc::channel(QUEUED_CHUNKS_MAX);
         while sender.try_send(Ok(Bytes::new())).is_ok() {}
         let driver = self.driver.borrow();
-        driver.local.env.tasks.spawn(Box::pin(pump(self.clone(), making, Some(beginning), sender)));
+        let task = pump(self.clone(), source, Some(first_chunk), sender);
+        driver.local.env.tasks.spawn(Box::pin(task));
         let keyspace = driver.replica.keyspace();
-        let (part, versioned_keys) = (Part::of(keyspace), keyspace.versioned().keys);
+        let part = Part::of(keyspace);
+        let versioned_keys = keyspace.versioned().keys;
         Ok(Frozen { header, part, versioned_keys, holding, pieces })
     }
 
-    /// Tells this root that `reader` has taken all parts of a backup.
+    /// Records on the root group's member that `reader` has received all parts of a backup.
     pub fn note_backup(&self, reader: Reader) {
-        self.with(|driver| reader.has_taken_all(driver));
+        self.with(|driver| reader.record_completion(driver));
     }
 }

@@ -1,5 +1,5 @@
-//! Streams a backup from a node. A lane packs a frozen view block by block, as fast as the client
-//! reads. A slow client holds only the view and two blocks.
+//! Streams a backup from a node. A worker thread compresses a frozen view of the state block by
+//! block, as fast as the client reads. A slow client retains only the view and two queued blocks.
 
 use std::future::poll_fn;
 use std::io::{self, Write};
@@ -21,20 +21,21 @@ use crate::config::GROUP;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// The most pieces that are queued for the reader.
-pub(super) const PIECES_MAX: usize = 2;
-/// How often the memory is checked while the reader takes nothing. Writes wait longer for space.
-const CHECKED_EVERY: Duration = Duration::from_millis(100);
+/// The maximum number of chunks queued for the consumer of a backup or export.
+pub(super) const QUEUED_CHUNKS_MAX: usize = 2;
+/// How often to check the frozen view's memory use while the consumer is not reading. This is
+/// shorter than the time for which writes wait for free memory.
+const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why a file ends early.
+/// The reason why a backup or export was aborted.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failed {
+pub(super) enum StreamError {
     #[error(transparent)]
     State(#[from] EngineError),
     #[error(transparent)]
     Packing(#[from] io::Error),
     #[error("{0}")]
-    NoForm(String),
+    Unrepresentable(String),
     #[error(
         "the values that were overwritten meanwhile exceed the memory limit: read faster, pause \
          the writers, or raise the limit"
@@ -42,111 +43,112 @@ pub(super) enum Failed {
     Memory,
 }
 
-/// A file that is made of a frozen state.
-pub(super) trait Pieces: Send + 'static {
-    /// What log messages call this kind of file.
+/// Produces a backup or export file in chunks from a frozen view of the state.
+pub(super) trait ChunkSource: Send + 'static {
+    /// The name of this kind of file in log messages.
     const NAME: &str;
 
-    /// True if the file is aborted when its frozen state takes too much memory.
-    fn gives_way(&self, _: &Replica) -> bool {
+    /// Returns true if the stream should be aborted when its frozen view retains too much memory.
+    fn aborts_on_memory_pressure(&self, _: &Replica) -> bool {
         true
     }
 
-    /// The next piece; `None` after the last.
-    fn next(&mut self) -> Result<Option<Bytes>, Failed>;
+    /// Produces the next chunk, or `None` at the end of the file.
+    fn next(&mut self) -> Result<Option<Bytes>, StreamError>;
 
-    /// The last piece was handed to the reader.
+    /// Called after the last chunk has been queued for the consumer.
     fn completed(&self, _: &mut Driver) {}
 }
 
-/// Who takes a backup.
+/// The consumer of a backup stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// An operator.
+    /// A client that has requested a backup for an operator.
     Client,
-    /// A scheduled backup may still fail after the last piece, so it counts as good only once its
-    /// success is recorded.
+    /// The backup scheduler. A scheduled backup can still fail after the last chunk, so it only
+    /// counts as successful once the scheduler records the success.
     Schedule,
-    /// Another machine, which can't see what the frozen state costs here.
+    /// Another node, which cannot see how much memory the frozen view retains on this node.
     Machine,
 }
 
 impl Reader {
-    pub(super) fn has_taken_all(self, driver: &mut Driver) {
+    pub(super) fn record_completion(self, driver: &mut Driver) {
         if self == Self::Client {
             driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
         }
     }
 }
 
-/// A backup in the making.
+/// The state of a backup that is being streamed.
 pub(super) struct BackupStream {
     reader: Reader,
     export: Export,
     packer: Packer,
-    /// Bytes that are exported but not packed yet.
+    /// Bytes that have been serialized from the view but not yet compressed.
     raw: Vec<u8>,
     exported: bool,
     ended: bool,
 }
 
 impl BackupStream {
-    /// Also returns the first piece.
+    /// Returns a stream for a backup of `view`, and the encoded header as the first chunk.
     fn new(header: &Header, view: Box<dyn View>, reader: Reader) -> io::Result<(Self, Bytes)> {
-        let ((packer, beginning), export) = (Packer::new(header, Kind::State)?, Export::new(view));
-        let making =
+        let (packer, first_chunk) = Packer::new(header, Kind::State)?;
+        let export = Export::new(view);
+        let source =
             Self { reader, export, packer, raw: Vec::new(), exported: false, ended: false };
-        Ok((making, beginning.into()))
+        Ok((source, first_chunk.into()))
     }
 }
 
-/// Writes a backup of `view`, for a tool that has no node. Blocks.
+/// Writes a backup of `view` to `out` with blocking I/O, for offline tools.
 ///
 /// # Errors
 /// The engine or `out` failed.
 pub fn write_backup(header: &Header, view: Box<dyn View>, out: &mut dyn Write) -> io::Result<()> {
-    let (mut making, beginning) = BackupStream::new(header, view, Reader::Client)?;
-    out.write_all(&beginning)?;
-    while let Some(piece) = making.next().map_err(io::Error::other)? {
-        out.write_all(&piece)?;
+    let (mut source, first_chunk) = BackupStream::new(header, view, Reader::Client)?;
+    out.write_all(&first_chunk)?;
+    while let Some(chunk) = source.next().map_err(io::Error::other)? {
+        out.write_all(&chunk)?;
     }
     Ok(())
 }
 
-impl Pieces for BackupStream {
+impl ChunkSource for BackupStream {
     const NAME: &str = "backup";
 
-    /// A leader that does not evict keeps the backup going, and refuses writes until it is
-    /// complete. A cache must not refuse writes and a follower can't, so these abort the backup
-    /// instead. So does a leader for another machine.
-    fn gives_way(&self, replica: &Replica) -> bool {
+    /// Under memory pressure, a leader without eviction continues the backup and rejects writes
+    /// until it completes. A cache must not reject writes and a follower cannot, so both abort the
+    /// backup instead. A backup that is streamed to another node is always aborted.
+    fn aborts_on_memory_pressure(&self, replica: &Replica) -> bool {
         self.reader == Reader::Machine
             || !replica.is_leading()
             || replica.keyspace().eviction_policy().evicts()
     }
 
     fn completed(&self, driver: &mut Driver) {
-        self.reader.has_taken_all(driver);
+        self.reader.record_completion(driver);
     }
 
-    fn next(&mut self) -> Result<Option<Bytes>, Failed> {
+    fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         if self.ended {
             return Ok(None);
         }
         if !self.exported && self.raw.len() < BLOCK_BYTES {
             self.exported = !self.export.next(BLOCK_BYTES - self.raw.len(), &mut self.raw)?;
         }
-        let mut piece = Vec::new();
+        let mut chunk = Vec::new();
         let rest = self.raw.split_off(self.raw.len().min(BLOCK_BYTES));
         let raw = std::mem::replace(&mut self.raw, rest);
         if !raw.is_empty() {
-            self.packer.block(&raw, &mut piece)?;
+            self.packer.block(&raw, &mut chunk)?;
         }
         if self.exported && self.raw.is_empty() {
-            self.packer.end(&mut piece);
+            self.packer.end(&mut chunk);
             self.ended = true;
         }
-        Ok(Some(piece.into()))
+        Ok(Some(chunk.into()))
     }
 }
 
@@ -157,11 +159,11 @@ pub(crate) async fn back_up(
     reader: Reader,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
-    let (header, making, beginning) = freeze(&node, reader)?;
-    Ok(stream(node, header.index.0, making, Some(beginning)))
+    let (header, source, first_chunk) = freeze(&node, reader)?;
+    Ok(stream(node, header.index.0, source, Some(first_chunk)))
 }
 
-/// Begins a backup of the present state. Also returns its header and its first piece.
+/// Freezes the current state for a backup. Returns the header, the stream and the first chunk.
 pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, BackupStream, Bytes), Error> {
     let (header, view) = {
         let driver = node.driver.borrow();
@@ -178,20 +180,26 @@ pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, BackupStrea
         (header, driver.replica.keyspace().view())
     };
     let failed = |error: io::Error| Error::not_applied(format!("begin a backup: {error}"));
-    let (making, beginning) = BackupStream::new(&header, view, reader).map_err(failed)?;
-    Ok((header, making, beginning))
+    let (source, first_chunk) = BackupStream::new(&header, view, reader).map_err(failed)?;
+    Ok((header, source, first_chunk))
 }
 
-/// Streams the state at `index`, making the pieces as fast as the reader takes them.
-pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option<Bytes>) -> Backup {
-    let (sender, pieces) = mpsc::channel(PIECES_MAX);
+/// Spawns a task that streams `source`, the state at log index `index`, with backpressure.
+pub(super) fn stream<P: ChunkSource>(
+    node: Node,
+    index: u64,
+    source: P,
+    first: Option<Bytes>,
+) -> Backup {
+    let (sender, pieces) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let tasks = std::sync::Arc::clone(&node.driver.borrow().local.env.tasks);
-    tasks.spawn(Box::pin(pump(node, making, first, sender)));
+    tasks.spawn(Box::pin(pump(node, source, first, sender)));
     tracing::info!(index, "{} begun", P::NAME);
     Backup { index, pieces }
 }
 
-/// A dummy read. When it is answered, this node's state is recent enough.
+/// Waits until this member's state is as recent as `consistency` requires, by executing a dummy
+/// read.
 pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     // Use DBSIZE, because a read of one key may be answered before entries about other keys are
     // applied.
@@ -203,71 +211,80 @@ pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     if let Some(reason) = driver.replica.stopped() {
         return Err(Error::Stopped { reason: reason.to_owned().into() });
     }
-    // If the disk is full the leader answers the read, and this node's state stays behind.
+    // A follower with a full disk forwards the read to the leader, so the local state can still be
+    // stale.
     if session.seen_index() > driver.replica.applied().0 {
         return Err(driver.replica.no_space("its state lacks recent writes"));
     }
     Ok(())
 }
 
-/// Whether the read with this answer has passed the barrier. A root without Redis keys refuses it
-/// only after that.
+/// Checks whether the reply to a dummy read shows that the read barrier was passed. A "moved" error
+/// counts as success, because a root group without Redis keys returns it only after the barrier.
 pub(crate) fn passed(answer: &Answer) -> Result<(), Error> {
-    answer.as_ref().err().filter(|error| !error.is_moved()).cloned().map_or(Ok(()), Err)
+    match answer {
+        Err(error) if !error.is_moved() => Err(error.clone()),
+        _ => Ok(()),
+    }
 }
 
-pub(super) async fn pump<P: Pieces>(
+/// Produces chunks on the backup worker thread and sends them to `consumer`, until the file is
+/// complete, the stream fails or the consumer disconnects.
+pub(super) async fn pump<P: ChunkSource>(
     node: Node,
-    mut making: P,
-    mut piece: Option<Bytes>,
-    taker: mpsc::Sender<Result<Bytes, Error>>,
+    mut source: P,
+    mut chunk: Option<Bytes>,
+    consumer: mpsc::Sender<Result<Bytes, Error>>,
 ) {
     let failed = loop {
-        if let Some(bytes) = piece
-            && let ControlFlow::Break(failed) = hand_over(&node, &making, &taker, bytes).await
+        if let Some(bytes) = chunk
+            && let ControlFlow::Break(failed) = send_chunk(&node, &source, &consumer, bytes).await
         {
             break failed;
         }
-        let (sender, worked) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         on_lane(
             &node,
             Box::new(move || {
-                let piece = making.next();
-                drop(sender.send((making, piece)));
+                let chunk = source.next();
+                drop(sender.send((source, chunk)));
             }),
         );
-        // The lane ends with the node.
-        let Ok((back, next)) = worked.await else {
-            return drop(taker.send(Err(Error::not_applied("the node has stopped"))).await);
+        // The worker thread drops the job when the node stops.
+        let Ok((returned, next)) = result.await else {
+            return drop(consumer.send(Err(Error::not_applied("the node has stopped"))).await);
         };
-        making = back;
+        source = returned;
         match next {
-            Ok(Some(bytes)) => piece = Some(bytes),
+            Ok(Some(bytes)) => chunk = Some(bytes),
             Ok(None) => {
-                making.completed(&mut node.driver.borrow_mut());
+                source.completed(&mut node.driver.borrow_mut());
                 break None;
             }
             Err(failed) => break Some(failed),
         }
     };
-    // Drop the view on the lane: freeing it takes time if the state has changed since.
-    on_lane(&node, Box::new(move || drop(making)));
+    // Drop the frozen view on the worker thread, because freeing it is slow if many values have
+    // been overwritten.
+    on_lane(&node, Box::new(move || drop(source)));
     if let Some(failed) = failed {
-        drop(taker.send(Err(noted::<P>(&node, &failed))).await);
+        drop(consumer.send(Err(report_failure::<P>(&node, &failed))).await);
     }
 }
 
-/// Sends `bytes` once the reader has space for them. Breaks if the reader goes away, or if the
-/// frozen state takes too much memory.
-async fn hand_over<P: Pieces>(
+/// Sends `bytes` once the consumer's queue has space. Returns `Break` if the consumer disconnects
+/// or the frozen view retains too much memory.
+async fn send_chunk<P: ChunkSource>(
     node: &Node,
-    making: &P,
-    taker: &mpsc::Sender<Result<Bytes, Error>>,
+    source: &P,
+    consumer: &mpsc::Sender<Result<Bytes, Error>>,
     bytes: Bytes,
-) -> ControlFlow<Option<Failed>> {
-    let mut sending = pin!(taker.send(Ok(bytes)));
-    while !node.with(|it| making.gives_way(&it.replica) && it.replica.holds_too_much()) {
-        let mut sleep = node.with(|it| it.local.env.clock.sleep(CHECKED_EVERY));
+) -> ControlFlow<Option<StreamError>> {
+    let mut sending = pin!(consumer.send(Ok(bytes)));
+    while !node
+        .with(|it| source.aborts_on_memory_pressure(&it.replica) && it.replica.holds_too_much())
+    {
+        let mut sleep = node.with(|it| it.local.env.clock.sleep(MEMORY_CHECK_INTERVAL));
         let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
             Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),
             Poll::Ready(sent) => Poll::Ready(Some(sent)),
@@ -278,18 +295,19 @@ async fn hand_over<P: Pieces>(
             None => {}
         }
     }
-    ControlFlow::Break(Some(Failed::Memory))
+    ControlFlow::Break(Some(StreamError::Memory))
 }
 
-fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {
+fn report_failure<P: ChunkSource>(node: &Node, failed: &StreamError) -> Error {
     tracing::warn!(%failed, "{} failed", P::NAME);
-    if let Failed::State(damage @ EngineError::Damage(_)) = failed {
+    if let StreamError::State(damage @ EngineError::Damage(_)) = failed {
         node.driver.borrow_mut().replica.found_damage(Stop::from(damage).0);
     }
     Error::not_applied(failed.to_string())
 }
 
-/// Runs `job` on the backup lane, which starts on first use because most nodes never need it.
+/// Runs `job` on the backup worker thread, which starts on first use because most nodes never need
+/// it.
 pub(crate) fn on_lane(node: &Node, job: Job) {
     let driver = &mut *node.driver.borrow_mut();
     let tasks = std::sync::Arc::clone(&driver.local.env.tasks);

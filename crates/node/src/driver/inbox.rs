@@ -1,4 +1,4 @@
-//! Passes frames and link events from other members to the parts of this node.
+//! Dispatches frames and connection events from other members to this node's components.
 
 use std::task::Context;
 
@@ -15,17 +15,17 @@ use crate::health::gossip::HealthReport;
 use crate::requests::codec::decode_request;
 
 impl Driver {
-    /// Takes what has arrived.
-    pub(crate) fn take_events(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
-        let mut any = false;
+    /// Handles all queued peer frames and connection events. Returns true if there were any.
+    pub(crate) fn handle_peer_events(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        let mut did_work = false;
         while let Some(event) = self.inbox.pop() {
-            any = true;
+            did_work = true;
             match event {
                 Event::Frame { from, kind: FrameKind::Raft, payload } => {
                     self.replica.raft_frame(from, payload);
                 }
                 Event::Frame { from, kind: FrameKind::Node, payload } => {
-                    self.node_frame(from, payload);
+                    self.handle_node_frame(from, payload);
                 }
                 Event::Frame { from, kind: FrameKind::Snapshot, payload } => {
                     let payload_bytes = payload.len();
@@ -41,10 +41,10 @@ impl Driver {
             }
             self.handle_effects()?;
         }
-        // Poll to register our waker. The inbox keeps it only while empty, so go on if more
-        // arrived.
-        any |= self.inbox.poll_ready(cx).is_ready();
-        Ok(any)
+        // Poll to register the waker. The inbox only stores the waker while it is empty, so the
+        // loop must run again if more events have arrived.
+        did_work |= self.inbox.poll_ready(cx).is_ready();
+        Ok(did_work)
     }
 
     fn link_down(&mut self, node: NodeId, link: LinkKind) {
@@ -58,8 +58,8 @@ impl Driver {
         self.replica.link_down(node, link);
     }
 
-    /// Handles a frame that is neither Raft's nor a snapshot's.
-    fn node_frame(&mut self, from: NodeId, payload: Bytes) {
+    /// Handles a peer frame that is neither a Raft message nor part of a snapshot transfer.
+    fn handle_node_frame(&mut self, from: NodeId, payload: Bytes) {
         let frame = match Frame::decode(payload) {
             Ok((GROUP, frame)) => frame,
             Ok((group, _)) => {
@@ -83,9 +83,9 @@ impl Driver {
                 if let Err(error) = self.health.gossip.machines.hear(&self.replica, from, more) {
                     tracing::warn!(from = from.0, %error, "malformed end of a health report");
                 }
-                let told =
+                let report =
                     HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms, alarms };
-                self.health.gossip.heard(from, told, self.local.boottime());
+                self.health.gossip.heard(from, report, self.local.boottime());
                 self.health.gossip.update_replica(&mut self.replica);
                 self.replica.compare_digest(from, checkpoint);
             }
@@ -95,12 +95,14 @@ impl Driver {
             Frame::Pong { sent_ns } => {
                 self.health.round_trips.answered(from, sent_ns, self.replica.now());
             }
-            Frame::Archive { report } => self.health.archive.heard(from, report, self.local.now()),
-            Frame::Report { report } => self.health.reports.told(&self.replica, from, report),
-            Frame::Table { table } => self.health.reports.answered(&self.replica, from, table),
-            // The learner of a split leaves its parent by its fork, or when the root gives it up.
+            Frame::Archive { report } => {
+                self.health.archive.on_report(from, report, self.local.now());
+            }
+            Frame::Report { report } => self.health.reports.on_report(&self.replica, from, report),
+            Frame::Table { table } => self.health.reports.on_table(&self.replica, from, table),
+            // A split's learner ignores removal from the parent: it leaves when the split ends.
             Frame::Removed if self.replica.is_forking() => {}
-            Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
+            Frame::Removed => self.registration.on_removal_notice(&mut self.local, from),
             Frame::Zone { zone } => self.membership.zones.told(&self.replica, from, zone),
             Frame::LeaderChosen => self.membership.healing.leader_was_chosen(self.replica.now()),
             Frame::Missed { node } => self.health.gossip_interval.doubt(node, self.local.now()),
@@ -112,8 +114,8 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
-            // Drop messages to reserved topics: a member of an earlier release does not refuse
-            // them.
+            // Drop messages for reserved topics, because members that run an earlier release do not
+            // reject them.
             Frame::Publish { message } if message.topic.check_publishing().is_err() => {}
             Frame::Publish { message } => self.channels.published(message),
             Frame::Subscriptions { is_first, counts } => {
@@ -131,7 +133,8 @@ impl Driver {
         }
     }
 
-    /// A link is up again. A removal notice may have been lost while it was down.
+    /// Handles a new connection to `node`, and resends information that the peer may have missed,
+    /// such as the notice of its removal.
     fn link_up(&mut self, node: NodeId, link: LinkKind) {
         tracing::debug!(node = node.0, ?link, "link up");
         if link == LinkKind::Bulk {

@@ -1,7 +1,9 @@
-//! One turn of the event loop: takes input and sends output until nothing is left to do.
+//! Runs one iteration of the event loop, which processes input and sends output until no work
+//! remains.
 //!
-//! Connections submit commands as they read them, and the turn runs after them. So everything that
-//! arrived in one round goes into one entry, one read round and one write per link.
+//! Connections submit commands as they read them, and the iteration runs afterwards. All commands
+//! that arrived together are therefore batched into one log entry, one read round and one write per
+//! peer connection.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,12 +18,12 @@ use crate::driver::Driver;
 use crate::health::Health;
 use crate::mailbox::Finished;
 
-/// A longer turn yields to other tasks. After a start there may be many entries to apply, and this
-/// thread also answers health checks.
+/// The time after which an event loop iteration yields to other tasks. After startup there may be
+/// many entries to apply, and this thread must also serve health checks.
 const TURN_TIME_MAX: Duration = Duration::from_millis(2);
 
 impl Driver {
-    /// Runs until nothing is left to do; ready when the node has stopped.
+    /// Runs one event loop iteration. Returns `Ready` with the reason once the node has stopped.
     pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Poll<Stop> {
         if self.replica.stopped().is_none()
             && let Err(stop) = self.turn(cx, tick)
@@ -29,7 +31,7 @@ impl Driver {
             self.stop(stop.0);
         }
         self.replica.release_held();
-        if self.replica.stopped().is_some() && self.is_noting(cx, tick) {
+        if self.replica.stopped().is_some() && self.is_saving_verdict(cx, tick) {
             return Poll::Pending;
         }
         if let Some(reason) = self.replica.stopped() {
@@ -41,7 +43,7 @@ impl Driver {
 
     fn turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Result<(), Stop> {
         let until = self.local.now() + TURN_TIME_MAX;
-        let mut is_cut_short = false;
+        let mut has_more_work = false;
         loop {
             let mut busy = false;
             while tick.as_mut().poll(cx).is_ready() {
@@ -49,10 +51,10 @@ impl Driver {
                 self.tick()?;
                 busy = true;
             }
-            busy |= self.take_events(cx)?;
+            busy |= self.handle_peer_events(cx)?;
             busy |= self.volume.poll_log(&mut self.replica, cx)?;
             self.replica.send_due(cx);
-            busy |= self.take_jobs(cx)?;
+            busy |= self.handle_job_results(cx)?;
             busy |= self.replica.send_writes(cx)?;
             busy |= self.replica.ask_for_reads();
             busy |= self.advance_until(until)?;
@@ -68,19 +70,19 @@ impl Driver {
             if !busy {
                 break;
             }
-            if self.is_over(until) {
-                is_cut_short = true;
+            if self.is_budget_exhausted(until) {
+                has_more_work = true;
                 break;
             }
         }
         self.lease_clock.end_turn(&mut self.replica);
-        is_cut_short |= self.compaction.end_turn(&mut self.replica);
-        is_cut_short |= self.replica.end_turn(|| {
+        has_more_work |= self.compaction.end_turn(&mut self.replica);
+        has_more_work |= self.replica.end_turn(|| {
             let mut spent = self.channels.spent();
             spent += self.watchers.spent();
             spent
         });
-        if self.watchers.end_turn() || is_cut_short {
+        if self.watchers.end_turn() || has_more_work {
             self.local.env.tasks.wake_later(cx.waker());
         }
         self.channels.end_turn(&self.local, &self.replica, &self.membership.formats, cx);
@@ -89,17 +91,17 @@ impl Driver {
         Ok(())
     }
 
-    /// True when the turn has used up its time or its work.
-    fn is_over(&self, until: Mono) -> bool {
+    /// Returns true if this event loop iteration has exhausted its time budget or its work budget.
+    fn is_budget_exhausted(&self, until: Mono) -> bool {
         self.local.now() > until || self.replica.is_turn_spent()
     }
 
-    /// One tick has passed.
+    /// Runs the periodic work of every component.
     fn tick(&mut self) -> Result<(), Stop> {
         self.health.gossip.check_clock(&self.local, &mut self.replica);
         self.replica.tick_commands()?;
-        self.follow_neighbours();
-        self.registration.leave_when_removed(&self.local)?;
+        self.update_resource_share();
+        self.registration.stop_if_removed(&self.local)?;
         let addresses = &self.membership.addresses;
         self.take_over.on_tick(&self.local, &mut self.replica, addresses, &self.registration)?;
         self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
@@ -109,7 +111,11 @@ impl Driver {
         }
         self.health.split_brain.update_replica(&self.local, &mut self.replica);
         self.health.gossip_interval.on_tick(&self.local, &self.replica);
-        self.health.isolation.on_tick(&self.replica, self.local.config.pace, &self.health.gossip_interval);
+        self.health.isolation.on_tick(
+            &self.replica,
+            self.local.config.pace,
+            &self.health.gossip_interval,
+        );
         self.channels.on_tick(&self.replica);
         if self.local.is_shard() {
             let is_behind =
@@ -135,7 +141,8 @@ impl Driver {
         self.volume.on_tick(&self.local, &self.replica);
         self.health.cross_slot_file.on_tick(&self.local, &self.replica, &*self.volume.lane);
         self.health.round_trips.on_tick(&self.replica, &self.health.gossip_interval);
-        let Health { alarms, archive, gossip, isolation, reports, gossip_interval, .. } = &mut self.health;
+        let Health { alarms, archive, gossip, isolation, reports, gossip_interval, .. } =
+            &mut self.health;
         archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table);
         archive.on_tick(&self.local, &mut self.replica, gossip_interval);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive, &reports.table);
@@ -149,27 +156,27 @@ impl Driver {
     }
 
     fn advance_until(&mut self, until: Mono) -> Result<bool, Stop> {
-        let mut any = false;
+        let mut did_work = false;
         while self.replica.advance()? {
-            any = true;
+            did_work = true;
             self.handle_effects()?;
-            if self.is_over(until) {
+            if self.is_budget_exhausted(until) {
                 break;
             }
         }
-        Ok(any)
+        Ok(did_work)
     }
 
-    /// Carries out the replica's effects, and lets it continue.
+    /// Executes the replica's pending side effects, and resumes the replica after each one.
     pub(crate) fn handle_effects(&mut self) -> Result<(), Stop> {
         while let Some(effect) = self.replica.next_effect() {
-            self.follow_up(effect)?;
+            self.handle_effect(effect)?;
             self.replica.proceed()?;
         }
         Ok(())
     }
 
-    fn follow_up(&mut self, effect: Effect) -> Result<(), Stop> {
+    fn handle_effect(&mut self, effect: Effect) -> Result<(), Stop> {
         match effect {
             Effect::Applied(applied) => {
                 let Applied { entry, before, leads } = *applied;
@@ -225,30 +232,32 @@ impl Driver {
                 self.events.tell_of_leader(&self.local, &self.replica);
                 self.health.isolation.observe(&self.replica);
             }
-            // The parent's member on this machine tells of them.
+            // During a split, the parent shard's member on this node publishes these events, so the
+            // learner for the new shard must not duplicate them.
             Effect::Changed(_) | Effect::Flushed(_) if self.replica.is_forking() => {}
             Effect::Changed(changed) => {
-                let told = self.replica.keyspace().key_events();
-                self.channels.tell_key_events(&changed, told, self.local.now());
+                let enabled = self.replica.keyspace().key_events();
+                self.channels.tell_key_events(&changed, enabled, self.local.now());
                 self.tracking.changed(&changed);
             }
             Effect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
             Effect::Publish(message) => {
                 self.channels.broadcast(&self.replica, &self.membership.formats, message);
             }
-            Effect::Note(verdict) => self.registration.note_verdict(&self.local, verdict),
+            Effect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
             Effect::Stop(why) => self.stop(why),
         }
         Ok(())
     }
 
-    /// Takes the results of the lanes.
-    fn take_jobs(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
-        let mut any = false;
+    /// Handles the results of jobs that worker threads have completed. Returns true if any work was
+    /// done.
+    fn handle_job_results(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        let mut did_work = false;
         while let Poll::Ready(Some(finished)) = self.mailbox.poll(cx) {
-            any = true;
+            did_work = true;
             match finished {
-                Finished::OfReplica(report) => self.replica.take_report(report)?,
+                Finished::Replica(report) => self.replica.take_report(report)?,
                 Finished::IdentitySaved(identity, saved) => self.registration.identity_saved(
                     &mut self.local,
                     &mut self.replica,
@@ -256,21 +265,22 @@ impl Driver {
                     *identity,
                     saved,
                 ),
-                Finished::VerdictNoted(noted) => self.replica.verdict_noted(noted),
+                Finished::VerdictSaved(noted) => self.replica.verdict_noted(noted),
                 Finished::Measured(measured) => self.volume.measured(&mut self.replica, measured),
             }
             self.handle_effects()?;
         }
-        any |= self.replica.start_fetches();
-        any |= self.replica.feed_transfers();
-        Ok(any)
+        did_work |= self.replica.start_fetches();
+        did_work |= self.replica.feed_transfers();
+        Ok(did_work)
     }
 
-    /// True while a stopped node waits for the verdict on its state to be saved.
-    fn is_noting(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> bool {
+    /// Returns true while a stopped node is still saving the verdict that its state has diverged
+    /// from the other members.
+    fn is_saving_verdict(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> bool {
         while let Some(since) = self.replica.noting_since() {
             match self.mailbox.poll(cx) {
-                Poll::Ready(Some(Finished::VerdictNoted(noted))) => {
+                Poll::Ready(Some(Finished::VerdictSaved(noted))) => {
                     self.replica.verdict_noted(noted);
                 }
                 // The node has stopped, so the results of other jobs are not needed.

@@ -1,4 +1,4 @@
-//! The settings that change while a node runs. Each change lasts until the node restarts.
+//! Changes settings on a running node. Each change lasts until the node restarts.
 
 use std::time::Duration;
 
@@ -26,8 +26,8 @@ impl Node {
         self.driver.borrow().health.gossip.machines.settings.subscribe()
     }
 
-    /// Changes this node's limit of memory: writes that grow the data beyond it are refused. The
-    /// other members keep to the smallest limit that they hear of.
+    /// Changes this node's memory limit, above which writes that add data are rejected. The other
+    /// members enforce the smallest limit that any member reports.
     pub fn limit_memory(&self, bytes: u64) {
         let driver = &mut *self.driver.borrow_mut();
         driver.health.gossip.limit_memory(&mut driver.replica, bytes);
@@ -48,7 +48,7 @@ impl Node {
     /// Changes [`crate::Config::backups`].
     pub fn set_backups(&self, schedule: Option<Schedule>) {
         let driver = &mut *self.driver.borrow_mut();
-        driver.health.archive.follow(schedule.as_ref(), &mut driver.replica);
+        driver.health.archive.set_schedule(schedule.as_ref(), &mut driver.replica);
         driver.local.config.backups = schedule;
     }
 }

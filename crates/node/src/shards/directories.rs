@@ -1,9 +1,10 @@
-//! The directories of a machine's shards, and which settings may open which directory.
+//! Manages the data directories of a node's shards, and checks that a directory matches the
+//! configuration.
 //!
-//! An initial member of the root makes those of the first shards, with the root's instance, just
-//! before the root's identity first names a cluster. Every other directory gets an instance of its
-//! own, also one that was lost or deleted before. So it never passes for an initial member, which
-//! would vote with an empty log, or begin the shard anew.
+//! An initial member of the root group creates the directories of the initial shards, with its own
+//! instance ID, just before it first saves a cluster ID. Every other shard directory gets a new
+//! instance ID, even if it replaces a lost or deleted directory. A replacement is therefore never
+//! mistaken for an initial member, which would vote with an empty log or bootstrap the shard again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,21 +19,23 @@ use crate::config::Config;
 use crate::identity::{self, Identity};
 use crate::start_error::StartError;
 
-/// The end of the refusal of a node that is told to have shards, in a cluster without them.
+/// The suffix of the error message for a node that is configured with shards in an unsharded
+/// cluster.
 pub const WITHOUT_SETTING: &str = "start the node without the setting shards";
 
-/// Ends the name of a directory that is being deleted.
+/// The file name extension of a shard directory that is being deleted.
 const DELETED: &str = "deleted";
 
-/// Whether a root that saves its identity is about to become one of the initial members.
+/// Whether the node that is saving its identity is about to become an initial member of a new
+/// cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Initial,
     Other,
 }
 
-/// The cluster id of `shard`. It follows from the root's, so a directory, a part of a backup or a
-/// file of the archive shows where it belongs.
+/// Derives the cluster ID of `shard` from the root group's cluster ID. The ID thus shows to which
+/// cluster and shard a directory, a backup part or an archive file belongs.
 pub fn cluster_of_shard(root: ClusterId, shard: ShardId) -> ClusterId {
     if shard == ShardId::ROOT {
         return root;
@@ -41,38 +44,41 @@ pub fn cluster_of_shard(root: ClusterId, shard: ShardId) -> ClusterId {
     ClusterId(xxhash_rust::xxh3::xxh3_64(seed.as_flattened()) | 1)
 }
 
-/// The directory of `shard`, below the data directory of its machine.
+/// Returns the directory of `shard` within the node's data directory.
 pub fn directory_of(data_dir: &Path, shard: ShardId) -> PathBuf {
     data_dir.join("shards").join(shard.to_string())
 }
 
-/// The names in the directory that has those of the shards.
-fn names_below(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<String>> {
-    let below = data_dir.join("shards");
-    if disk.exists(&below)? { disk.list(&below) } else { Ok(Vec::new()) }
+/// Lists the `shards` subdirectory of `data_dir`. The list is empty if the subdirectory does not
+/// exist.
+fn list_shards_dir(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<String>> {
+    let shards_dir = data_dir.join("shards");
+    if disk.exists(&shards_dir)? { disk.list(&shards_dir) } else { Ok(Vec::new()) }
 }
 
 /// The shards that have a directory below `data_dir`, in order.
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn shards_in(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<ShardId>> {
-    // An operator may have put a link to another volume in the place of a directory.
+    // Also accept names without a trailing slash, because an operator may have replaced a shard's
+    // directory with a symbolic link to another volume.
     let number = |name: &String| {
         let name = name.trim_end_matches('/');
         name.parse().ok().filter(|number: &u16| *number != 0 && number.to_string() == name)
     };
     let mut all =
-        Vec::from_iter(names_below(disk, data_dir)?.iter().filter_map(number).map(ShardId));
+        Vec::from_iter(list_shards_dir(disk, data_dir)?.iter().filter_map(number).map(ShardId));
     all.sort_unstable();
     Ok(all)
 }
 
-/// Deletes the directory of `shard`, whose member has ended. It loses its name first, so a crash
-/// leaves all of it or nothing that is started again. [`finish_deleting`] removes the rest then.
+/// Deletes the directory of `shard`, whose member must have stopped. The directory is renamed
+/// first, so that a member never starts from a partially deleted directory after a crash.
+/// [`finish_deleting`] removes the remains in that case.
 ///
 /// # Errors
-/// The device failed. The call can be repeated.
+/// A disk operation failed. The call can be repeated.
 pub fn delete(disk: &dyn Disk, data_dir: &Path, shard: ShardId) -> io::Result<()> {
     let dir = directory_of(data_dir, shard);
     finish_deleting(disk, data_dir)?;
@@ -82,24 +88,26 @@ pub fn delete(disk: &dyn Disk, data_dir: &Path, shard: ShardId) -> io::Result<()
     finish_deleting(disk, data_dir)
 }
 
-/// Removes what is left of directories that were being deleted.
+/// Removes the shard directories that have been renamed for deletion.
 ///
 /// # Errors
-/// The device failed.
+/// A disk operation failed.
 pub fn finish_deleting(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
-    let below = data_dir.join("shards");
-    for name in names_below(disk, data_dir)? {
+    let shards_dir = data_dir.join("shards");
+    for name in list_shards_dir(disk, data_dir)? {
         if Path::new(&name).extension().is_some_and(|it| it == DELETED) {
-            // Order matters: if the old name came back, it would have only some of its files.
-            disk.sync_dir(&below)?;
-            remove_all(disk, &below, &name)?;
-            disk.sync_dir(&below)?;
+            // Order matters: make the rename durable before deleting files. Otherwise a crash could
+            // restore the directory's old name with only some of its files.
+            disk.sync_dir(&shards_dir)?;
+            remove_all(disk, &shards_dir, &name)?;
+            disk.sync_dir(&shards_dir)?;
         }
     }
     Ok(())
 }
 
-/// `name` is as [`Disk::list`] gives it.
+/// Recursively deletes `name` in `parent`. A directory's name must end with a slash, as returned by
+/// [`Disk::list`].
 fn remove_all(disk: &dyn Disk, parent: &Path, name: &str) -> io::Result<()> {
     let Some(name) = name.strip_suffix('/') else { return disk.remove_gently(&parent.join(name)) };
     let dir = parent.join(name);
@@ -107,19 +115,21 @@ fn remove_all(disk: &dyn Disk, parent: &Path, name: &str) -> io::Result<()> {
     disk.remove_dir(&dir)
 }
 
-/// Saves `identity`. An initial member makes the directories of the shards first. What a crash has
-/// left of them has never been used.
+/// Saves `identity`. An initial member first creates the shard directories. It can safely overwrite
+/// shard identities left by a crash, because they have never been used.
 pub(crate) fn save(disk: &dyn Disk, dir: &Path, identity: &Identity, role: Role) -> io::Result<()> {
-    for shard in (1..=identity.shards).filter(|_| role == Role::Initial) {
-        let below = directory_of(dir, ShardId(shard));
-        disk.create_dir_all(&below)?;
-        identity.of_shard(ShardId(shard)).save(disk, &below)?;
+    let shards_to_create = if role == Role::Initial { identity.shards } else { 0 };
+    for shard in 1..=shards_to_create {
+        let shard_dir = directory_of(dir, ShardId(shard));
+        disk.create_dir_all(&shard_dir)?;
+        identity.of_shard(ShardId(shard)).save(disk, &shard_dir)?;
     }
     identity.save(disk, dir)
 }
 
 impl Identity {
-    /// That of a new directory for `shard`, on the machine of this root.
+    /// Derives the identity for a new directory of `shard` from this identity of the root group's
+    /// member.
     #[must_use]
     pub fn of_shard(&self, shard: ShardId) -> Self {
         let Self { name, instance, engine, .. } = self.clone();
@@ -127,27 +137,34 @@ impl Identity {
     }
 }
 
-/// Checks that `config` fits the directory. Marks the new directory of a shard as such, and leaves
-/// a root only its part of what the nodes of a process share.
-pub(crate) fn fit(
+/// Checks that the sharding configuration matches the directory's identity. Also saves the shard ID
+/// in a new shard directory, and reduces the root group's resource limits to its share of the
+/// process.
+pub(crate) fn reconcile_config(
     disk: &dyn Disk,
     config: &mut Config,
     identity: &mut Identity,
 ) -> Result<(), StartError> {
-    let (shard, is_new) = (config.sharding.shard(), identity.cluster.0 == 0);
+    let shard = config.sharding.shard();
+    let is_new = identity.cluster.0 == 0;
     if is_new && identity.shard == 0 && shard != 0 {
-        (identity.shard, identity.origin) = (shard, config.origin);
+        identity.shard = shard;
+        identity.origin = config.origin;
         if planted::is(Planted::LostShardKeepsInstance) {
             identity.instance = instance_of_root(disk, &config.data_dir).unwrap_or_default();
         }
         identity.save(disk, &config.data_dir)?;
     }
-    // Only the first parts depend on this. They follow the members that really run.
-    let had = || disk.list(&config.data_dir.join("shards")).map_or(0, |all| all.len());
-    let had = (identity.shards != 0).then(|| u16::try_from(had()).unwrap_or(u16::MAX));
-    let shards = had.unwrap_or(config.sharding.shards());
+    // The number of shard directories only determines the initial share of the resource limits. The
+    // share is later adjusted to the number of running members.
+    let shards = if identity.shards == 0 {
+        config.sharding.shards()
+    } else {
+        let count = disk.list(&config.data_dir.join("shards")).map_or(0, |names| names.len());
+        u16::try_from(count).unwrap_or(u16::MAX)
+    };
     if shards != 0 {
-        config.divide(shards);
+        config.divide_limits(shards);
     }
     let dir = config.data_dir.display();
     let why = match (config.sharding, identity.shards) {
@@ -179,13 +196,15 @@ pub(crate) fn fit(
     Err(StartError::Usage(why))
 }
 
-/// Only a planted bug asks.
-fn instance_of_root(disk: &dyn Disk, of_shard: &Path) -> Option<u64> {
-    Some(identity::look(disk, of_shard.parent()?.parent()?)?.instance)
+/// Reads the root group's instance ID, given a shard's directory. Only used by a bug that is
+/// deliberately injected to test the simulator.
+fn instance_of_root(disk: &dyn Disk, shard_dir: &Path) -> Option<u64> {
+    Some(identity::look(disk, shard_dir.parent()?.parent()?)?.instance)
 }
 
-/// Checks that a node with the setting `asked` fits a cluster whose roots have `found` in their
-/// identities. The number itself matters only at the bootstrap: splits change it.
+/// Checks that a node's `asked` sharding setting is compatible with `found`, the shard count in the
+/// cluster's identity files. The counts need not be equal: the setting only applies at bootstrap,
+/// and splits add shards later.
 pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
     if usize::from(found) > MACHINE_SHARDS_MAX {
         return Err(format!(

@@ -1,4 +1,4 @@
-//! How the member of a shard leaves it, while its machine goes on.
+//! Removes a member from its shard while the node continues to run.
 
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution};
 
@@ -7,12 +7,13 @@ use crate::joining::check_in;
 use crate::node::Node;
 
 impl Node {
-    /// True when its group has removed this member, and needs nothing of it any more.
+    /// Returns true if this member has been removed from its group, which no longer depends on it.
     pub fn was_removed(&self) -> bool {
         self.driver.borrow().local.identity.removed
     }
 
-    /// Stops this member if it has no number, and so has promised nothing. True if it has stopped.
+    /// Stops this member if it has no node ID, which is safe because its group does not depend on
+    /// it. Returns true if the member was stopped.
     pub fn close_if_waiting(&self) -> bool {
         let is_waiting =
             self.with(|it| it.local.identity.node.0 == 0 && !it.registration.is_under_way());
@@ -22,20 +23,23 @@ impl Node {
         is_waiting
     }
 
-    /// Asks once to be removed from its shard. It stops when it hears of that.
+    /// Makes one attempt to remove this member from its shard. The member stops once it learns of
+    /// its removal.
     pub async fn leave_shard(&self) {
-        let asked = self.with(|Driver { local, replica, .. }| {
-            // In the parent of a split, this name is that of another member.
+        let leaving = self.with(|Driver { local, replica, .. }| {
+            // A split's learner must not request removal: in the parent group, its name refers to
+            // this node's regular member.
             (!replica.is_forking() && !local.identity.removed)
                 .then(|| (local.identity.name.clone(), local.config.seeds.clone()))
         });
-        let Some((member, seeds)) = asked else { return };
+        let Some((member, seeds)) = leaving else { return };
         let request = AdminRequest::Leave { member, caution: Caution::KeepMajority };
         if self.administer(request).await == Ok(AdminReply::Done) {
             return;
         }
-        // It may have been removed long ago, and all members that it knows may have moved since.
-        // The present ones tell it so when it asks them to be added.
+        // This member may have been removed long ago, and all peers that it knows may have left the
+        // shard since. Send a join request to the current members, which respond with a removal
+        // notice in that case.
         check_in(self, &seeds).await;
     }
 }

@@ -1,5 +1,5 @@
-//! How a node keeps to its part of a process whose members come and go (`docs/decisions/0073`), and
-//! what a split must know beforehand.
+//! Adjusts a member's share of the process's resource limits as shard members start and stop
+//! (`docs/decisions/0073`). Also provides the checks and size estimates that precede a split.
 
 use quorate_api::shards::Slots;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
@@ -12,8 +12,9 @@ use crate::node::Node;
 use crate::requests::layout::lack_of_format;
 
 impl Node {
-    /// From now on, this member shares the limits of its process with `neighbours`, until it is
-    /// dropped. The root must come first: it counts the others, see [`Node::config_of_shard`].
+    /// Makes this member share the process's resource limits with the other local members until it
+    /// is dropped. Call this on the root group's member first, because that member registers the
+    /// shard members in [`Node::config_of_shard`].
     pub fn share_process(&self, neighbours: Neighbours) {
         let Driver { local, replica, tracking, health, .. } = &mut *self.driver.borrow_mut();
         tracking.keep_to(local.config.share, local.is_shard());
@@ -21,27 +22,30 @@ impl Node {
         health.gossip.update_replica(replica);
     }
 
-    /// What speaks against the first split, as the members have told this node. Ask the leader,
-    /// which hears all of them.
+    /// Returns the conditions reported by members that prevent the cluster's first split. Call this
+    /// on the leader, which receives reports from all members.
     pub fn obstacles_to_shards(&self) -> Obstacles {
         let Driver { local, replica, health, .. } = &*self.driver.borrow();
         health.gossip.machines.obstacles(local, replica)
     }
 
-    /// The leader's answer to [`AdminRequest::CheckFirstSplit`].
+    /// Asks the leader whether the cluster can be split for the first time
+    /// ([`AdminRequest::CheckFirstSplit`]).
     ///
     /// # Errors
-    /// There is no leader, or it has not heard all members yet.
+    /// There is no leader, or the leader has not yet received reports from all members.
     pub async fn check_first_split(&self, is_forced: bool) -> Result<AdminReply, Error> {
-        // The leader of an earlier format would not know the request.
+        // Check the cluster format locally, because a leader that runs an older version would not
+        // understand the request.
         match self.with(|it| lack_of_format(&it.replica)) {
             Some(why) => Ok(AdminReply::Refused(why)),
             None => self.administer(AdminRequest::CheckFirstSplit { is_forced }).await,
         }
     }
 
-    /// The highest of `slots` that have about half of their data, and the bytes of all; `None` if
-    /// they are fewer than two. It reads a few keys of each slot, which takes seconds on a disk.
+    /// Returns the highest-numbered slots that hold about half of the data in `slots`, and the
+    /// total bytes in `slots`. Returns `None` for fewer than two slots. This samples a few keys per
+    /// slot, which takes seconds with the disk engine.
     ///
     /// # Errors
     /// The data can't be read.
@@ -49,7 +53,7 @@ impl Node {
         let (state, lane) =
             self.with(|it| (it.replica.keyspace().freeze(), it.local.env.tasks.lane("halves")));
         let (found, answer) = oneshot::channel();
-        // The caller may have gone.
+        // Ignore a failed send, because the caller may have stopped waiting.
         lane.submit(Box::new(move || drop(found.send(state.upper_half(&slots)))));
         let half = answer.await.map_err(|_| Error::not_applied("the node stopped"))?;
         half.map_err(|error| Error::not_applied(format!("the data can't be read: {error}")))
@@ -57,16 +61,19 @@ impl Node {
 }
 
 impl Driver {
-    /// On each tick: follows the number of members in this process, and the loads of the machines.
-    pub(crate) fn follow_neighbours(&mut self) {
+    /// Adjusts this member's resource limits to the number of members in the process and to the
+    /// load of the nodes. Called on every tick.
+    pub(crate) fn update_resource_share(&mut self) {
         let Self { local, replica, membership, inbox, tracking, health, volume, .. } = self;
-        health.gossip.machines.free_disk_bytes = volume.room();
+        health.gossip.machines.free_disk_bytes = volume.reported_free_bytes();
         let Some(share) = replica.neighbours().map(Neighbours::share) else { return };
         if share != local.config.share {
             local.config.share = share;
             replica.keep_to(share, local.config.own_snapshot_log_bytes());
             inbox.keep_to(share);
-            membership.addresses.peers.iter().for_each(|peers| peers.keep_to(share));
+            if let Some(peers) = &membership.addresses.peers {
+                peers.keep_to(share);
+            }
             tracking.keep_to(share, local.is_shard());
         }
         let isolation = &health.isolation;

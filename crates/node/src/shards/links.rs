@@ -1,5 +1,5 @@
-//! What a machine needs of its root to reach a shard on another machine, and to be reached
-//! (`docs/decisions/0076`).
+//! Opens and accepts the connections through which a node accesses a shard on another node
+//! (`docs/decisions/0076`). The root group's member performs the handshakes.
 
 use std::time::Duration;
 
@@ -18,24 +18,26 @@ pub use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 pub use quorate_consensus::peers::Connection;
 pub use quorate_replica::failure;
 
-/// Another machine that wants this one's member of a shard.
+/// A remote node that has connected to send requests to one of this node's shard members.
 #[derive(Debug)]
 pub struct Visitor {
-    /// The shard.
+    /// The shard that the remote node wants to access.
     pub shard: ShardId,
     info: NodeInfo,
 }
 
 impl Node {
-    /// In a root: opens a connection to the member of `shard` on the machine `name`.
+    /// Opens a connection to the member of `shard` on the node `name`. Call this on the root
+    /// group's member.
     ///
     /// # Errors
-    /// Why there is none, for people.
+    /// A human-readable reason why the connection failed.
     pub async fn dial_shard(&self, name: &str, shard: ShardId) -> Result<Box<dyn Stream>, String> {
         self.dial_member(name, Purpose::Shard(shard.0)).await
     }
 
-    /// As [`Node::serve_peer`], but also returns a connection for a shard, with its visitor.
+    /// Serves a peer connection like [`Node::serve_peer`]. If the peer opened it to access a shard,
+    /// returns the connection with a [`Visitor`] that identifies the peer and the shard.
     pub async fn serve_machine(
         &self,
         stream: Box<dyn Stream>,
@@ -45,15 +47,16 @@ impl Node {
         Some((stream, Some(Visitor { shard: ShardId(shard), info: hello.info })))
     }
 
-    /// Resolves when the visitor has started again, or has left the cluster and has had the time
-    /// to finish the commands of its clients.
+    /// Waits until the connection from the remote node `visitor` should be closed: that node has
+    /// either restarted, or has left the cluster and had time to finish its clients' commands.
     pub async fn turns_away(&self, visitor: &Visitor) {
         let admission = PeerAdmission(std::rc::Rc::downgrade(&self.driver));
         let mut changes = self.topology_changes();
         while admission.listens_to(&visitor.info) && changes.changed().await.is_ok() {}
         let lingering = self.with(|it| {
             let is_gone = it.membership.is_gone(&it.replica, visitor.info.node);
-            // It hears of its removal a little later than this machine.
+            // Double the grace period, because the removed node learns of its removal slightly
+            // later than this node.
             is_gone.then(|| it.local.env.clock.sleep(2 * LINGER))
         });
         if let Some(lingering) = lingering {
@@ -67,17 +70,17 @@ impl Node {
         replica.members().find(name).is_some_and(|node| replica.is_reachable(node))
     }
 
-    /// The last entry that it has applied.
+    /// Returns the index of the last log entry that this member has applied.
     pub fn applied_index(&self) -> u64 {
         self.driver.borrow().replica.applied().0
     }
 
-    /// The shortest time after which it looks for a new leader.
+    /// Returns the minimum time without a leader after which this member starts an election.
     pub fn election_timeout(&self) -> Duration {
         self.driver.borrow().replica.election_timeout()
     }
 
-    /// Its part of the limits of its process.
+    /// Returns this member's share of the resource limits of the process.
     pub fn share(&self) -> Share {
         self.driver.borrow().local.config.share
     }

@@ -1,5 +1,6 @@
-//! Each machine reports its load and its shards to the root's leader, and gets a table of all
-//! machines and shards back (`docs/decisions/0075`). Nothing of it is stored.
+//! Distributes the status of all nodes and shards (`docs/decisions/0075`). Each node reports its
+//! load and its shards to the root group's leader, which responds with a table for the whole
+//! cluster. The table is never persisted.
 
 pub(crate) mod codec;
 
@@ -23,73 +24,83 @@ use quorate_replica::frames::Frame;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// After so long, any member's word replaces that of the one that has reported a shard.
-const OUTDATED: Duration = Duration::from_secs(3);
-/// After so long without any, the shard counts as having no leader.
-const UNHEARD: Duration = Duration::from_secs(5);
+/// Once a shard's last report is this old, a report from any member replaces it, even if the old
+/// report came from the leader.
+const STALE_AFTER: Duration = Duration::from_secs(3);
+/// A shard for which no report has arrived for this long is considered to have no leader.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(5);
 
-/// A shard, as one of its members has reported it.
+/// The status of a shard, as reported by one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Row {
-    /// The member's status. Only some of it reaches other machines.
+    /// The reporting member's status. Only some of the fields are sent to other nodes.
     pub status: Arc<Status>,
-    /// From the leader: the voters that are fit to take the lead.
+    /// The voters that are eligible for a leadership transfer. Only the shard's leader reports
+    /// this.
     pub successors: Vec<String>,
-    /// From the leader: the members that respond but make no progress, while a majority is healthy.
+    /// The members that respond but make no replication progress. Only the shard's leader reports
+    /// this, and only while a majority is healthy.
     pub stalled: Vec<String>,
-    /// From the leader: for some seconds, it has lacked a change of users, functions or settings.
+    /// Whether the shard is several seconds late in copying a change to users, functions or
+    /// settings from the root group. Only the shard's leader reports this.
     pub lacks_copy: bool,
-    /// Its part in a split has not ended, or it has keys of the other side.
+    /// Whether the shard is in an unfinished split, or still stores keys that a split has assigned
+    /// to the other shard.
     pub is_in_split: bool,
-    /// From the leader: it has found these voters with a linearizable read, after its machine had
-    /// applied this entry of the root. 0: it has not.
+    /// The root group's log index that the shard leader's node had applied before the leader
+    /// confirmed the shard's voters with a linearizable read. 0 if the voters are unconfirmed.
     pub confirmed: u64,
-    /// How far its archive is, if it has one.
+    /// The progress of the shard's archive, if archiving is enabled.
     pub archive: ArchiveRow,
 }
 
-/// What all machines must know of the archive of a group. Times are Unix milliseconds, and 0 means
-/// that something is not known.
+/// The archive progress of one group, as shared with all nodes. Times are Unix milliseconds, and 0
+/// means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveRow {
-    /// The time of the last entry that is applied.
+    /// The timestamp of the last applied entry.
     pub stamp_ms: u64,
-    /// That of the last one that is archived.
+    /// The timestamp of the last archived entry.
     pub archived_ms: u64,
-    /// The start of the newest span that can be restored.
+    /// The start of the newest time range that is available for point-in-time recovery.
     pub from_ms: u64,
-    /// An archived entry, and a time up to which no write has followed it.
+    /// The archive watermark: the index of an archived entry, and a time up to which no client
+    /// write has followed that entry.
     pub end: Point,
 }
 
 impl Row {
-    /// The member on the machine `name`.
+    /// Returns the status of this shard's member on the node `name`.
     pub fn member(&self, name: &str) -> Option<&MemberStatus> {
         self.status.members.iter().find(|member| member.id == name)
     }
 
-    /// Higher for a member that knows more.
+    /// Ranks reports about one shard by authority: first by term, then a leader's report, then a
+    /// report from a member that knows the leader.
     fn rank(&self) -> (u64, bool, bool) {
         (self.status.term, self.status.role == Role::Leader, self.status.leader != 0)
     }
 }
 
-/// What the root's leader knows of all machines and shards. A report is the part of one machine.
+/// The status of all nodes and shards, as collected by the root group's leader. A single node's
+/// report uses the same type, with only that node's data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table {
-    /// The machines, by name.
+    /// The load of each node, by node name.
     pub loads: BTreeMap<String, MachineLoad>,
-    /// The shards.
+    /// The reported status of each shard.
     pub shards: BTreeMap<ShardId, Row>,
-    /// The leaders of the shards are to [confirm](Row::confirmed) their voters as of this entry.
+    /// Asks each shard's leader to [confirm](Row::confirmed) its voters after its node has applied
+    /// this log index of the root group. 0 if no confirmation is requested.
     pub asked: u64,
-    /// Why a shard that should move can't.
+    /// The reason why a required shard move is blocked, if any.
     pub obstacle: Option<String>,
-    /// Why the split under way waits, or the next one is not planned.
+    /// The reason why the current split is waiting, or why the next split cannot be planned.
     pub split_obstacle: Option<String>,
-    /// What the leader of a parent has last said about its split.
+    /// The progress of the latest split, as reported by the leader of the group being split.
     pub progress: Option<SplitProgress>,
-    /// The file of the ends covers all groups up to this time.
+    /// The time up to which the watermark file in the backup location shows the archives of all
+    /// groups to be complete.
     pub ends_ms: u64,
 }
 
@@ -100,17 +111,19 @@ impl Table {
     }
 }
 
-/// The table of a root's member. A new leader goes on with the last one that it has got.
+/// A root group member's copy of the cluster status table. A new leader continues from the last
+/// table that it received.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     pub(crate) table: Arc<Table>,
-    /// On the leader: when each row has come.
-    heard: BTreeMap<ShardId, Mono>,
+    /// When each shard's current report arrived. Only the root group's leader maintains this.
+    received_at: BTreeMap<ShardId, Mono>,
 }
 
 impl Reports {
-    /// The machine `from` has reported.
-    pub(crate) fn told(&mut self, replica: &Replica, from: NodeId, report: Bytes) {
+    /// Merges a status report from the node `from` and responds with the full table, if this member
+    /// is the root group's leader.
+    pub(crate) fn on_report(&mut self, replica: &Replica, from: NodeId, report: Bytes) {
         match Table::decode(report) {
             Ok(report) if replica.is_leading() && replica.members().get(from).is_some() => {
                 self.merge(report, replica.now());
@@ -121,11 +134,12 @@ impl Reports {
         }
     }
 
-    /// The member `from` has sent its table.
-    pub(crate) fn answered(&mut self, replica: &Replica, from: NodeId, table: Bytes) {
+    /// Replaces the local status table with the received table, if `from` is the root group's
+    /// leader.
+    pub(crate) fn on_table(&mut self, replica: &Replica, from: NodeId, table: Bytes) {
         match Table::decode(table) {
             Ok(table) if replica.leader() == Some(from) => {
-                *self = Self { table: Arc::new(table), heard: BTreeMap::new() };
+                *self = Self { table: Arc::new(table), received_at: BTreeMap::new() };
             }
             Ok(_) => {}
             Err(error) => tracing::warn!(from = from.0, %error, "malformed table of the shards"),
@@ -139,45 +153,52 @@ impl Reports {
     fn merge(&mut self, report: Table, now: Mono) {
         let table = Arc::make_mut(&mut self.table);
         table.loads.extend(report.loads);
-        let place = |of: &Option<SplitProgress>| of.as_ref().map(|it| (it.number, it.step));
-        if place(&report.progress) >= place(&table.progress) {
+        let position = |of: &Option<SplitProgress>| of.as_ref().map(|it| (it.number, it.step));
+        if position(&report.progress) >= position(&table.progress) {
             table.progress = report.progress;
         }
         for (shard, row) in report.shards {
-            let is_fresh = now.since(*self.heard.entry(shard).or_insert(now)) < OUTDATED;
-            let knows_more = |old: &Row| old.status.id != row.status.id && old.rank() > row.rank();
-            if !is_fresh || !table.shards.get(&shard).is_some_and(knows_more) {
+            let is_fresh = now.since(*self.received_at.entry(shard).or_insert(now)) < STALE_AFTER;
+            let outranks = |old: &Row| old.status.id != row.status.id && old.rank() > row.rank();
+            if !is_fresh || !table.shards.get(&shard).is_some_and(outranks) {
                 table.shards.insert(shard, row);
-                self.heard.insert(shard, now);
+                self.received_at.insert(shard, now);
             }
         }
     }
 
-    /// Forgets machines that are no members, and the leaders of shards that nobody reports.
-    fn age(&mut self, now: Mono, is_member: impl Fn(&str) -> bool) {
+    /// Removes nodes that have left the cluster from the table, and marks shards without a recent
+    /// report as leaderless.
+    fn expire(&mut self, now: Mono, is_member: impl Fn(&str) -> bool) {
         let table = Arc::make_mut(&mut self.table);
         table.loads.retain(|name, _| is_member(name));
         for (shard, row) in &mut table.shards {
-            let age = now.since(*self.heard.entry(*shard).or_insert(now));
-            if age >= UNHEARD && row.status.leader != 0 {
+            let age = now.since(*self.received_at.entry(*shard).or_insert(now));
+            if age >= LEADERLESS_AFTER && row.status.leader != 0 {
                 let status = Arc::make_mut(&mut row.status);
-                (status.leader, status.role) = (0, Role::Follower);
-                status.members.iter_mut().for_each(|it| (it.leader, it.alive) = (false, false));
+                status.leader = 0;
+                status.role = Role::Follower;
+                for member in &mut status.members {
+                    member.leader = false;
+                    member.alive = false;
+                }
                 row.successors.clear();
                 row.stalled.clear();
             }
         }
+        assert_eq!(self.received_at.len(), table.shards.len(), "each shard has one arrival time");
     }
 }
 
 impl Node {
-    /// The last table of a root's member. It stays while the root has no leader.
+    /// Returns the latest status table of all nodes and shards. The table is retained while the
+    /// root group has no leader.
     pub fn table(&self) -> Arc<Table> {
         Arc::clone(&self.driver.borrow().health.reports.table)
     }
 
-    /// Reports the `shards` of this root's machine, its `load`, whose limits are added here, and
-    /// the `progress` of a split whose parent it leads.
+    /// Reports this node's `load` and `shards` to the root group's leader, adding the memory limit
+    /// and the free disk space. `progress` is set if this node leads a group that is being split.
     pub fn report(
         &self,
         load: MachineLoad,
@@ -188,32 +209,35 @@ impl Node {
         let max_memory_bytes = replica.own_memory_limit();
         let with_limits =
             |free_disk_bytes| MachineLoad { max_memory_bytes, free_disk_bytes, ..load };
-        let loads =
-            volume.room().map(with_limits).into_iter().map(|it| (it.name.clone(), it)).collect();
+        let own_load = volume.reported_free_bytes().map(with_limits);
+        let loads = own_load.into_iter().map(|load| (load.name.clone(), load)).collect();
         let report = Table { loads, shards, progress, ..Table::default() };
         if replica.is_leading() {
             health.reports.merge(report, replica.now());
-            health.reports.age(replica.now(), |name| replica.members().by_name(name).is_some());
+            health.reports.expire(replica.now(), |name| replica.members().by_name(name).is_some());
         } else if let Some(leader) = replica.leader() {
             let frame = Frame::Report { report: report.encode() };
             replica.send_frame(leader, LinkKind::Control, &frame);
         }
     }
 
-    /// On a root's leader: sets [`Table::asked`]. All machines hear of a new question at once.
+    /// Asks the shard leaders to confirm their voters (see [`Table::asked`]). A new request is
+    /// broadcast immediately. Call this on the root group's leader.
     pub fn ask_to_confirm(&self, index: u64) {
         let Driver { replica, health, .. } = &mut *self.driver.borrow_mut();
         if health.reports.table.asked == index {
             return;
         }
         Arc::make_mut(&mut health.reports.table).asked = index;
-        let (frame, members) = (health.reports.frame(), replica.members().iter());
+        let frame = health.reports.frame();
+        let members = replica.members().iter();
         for (node, _) in members.filter(|(node, _)| index != 0 && *node != replica.node()) {
             replica.send_frame(node, LinkKind::Bulk, &frame);
         }
     }
 
-    /// On a root's leader: sets [`Table::split_obstacle`].
+    /// Publishes the reason why a split is blocked in [`Table::split_obstacle`]. Call this on the
+    /// root group's leader.
     pub fn tell_split_obstacle(&self, obstacle: Option<String>) {
         let table = &mut self.driver.borrow_mut().health.reports.table;
         if table.split_obstacle != obstacle {
@@ -221,12 +245,14 @@ impl Node {
         }
     }
 
-    /// On a root's leader: sets [`Table::ends_ms`].
+    /// Publishes the time up to which all groups are archived in [`Table::ends_ms`]. Call this on
+    /// the root group's leader.
     pub fn tell_ends(&self, ends_ms: u64) {
         Arc::make_mut(&mut self.driver.borrow_mut().health.reports.table).ends_ms = ends_ms;
     }
 
-    /// On a root's leader: sets [`Table::obstacle`].
+    /// Publishes the reason why a shard move is blocked in [`Table::obstacle`]. Call this on the
+    /// root group's leader.
     pub fn tell_obstacle(&self, obstacle: Option<String>) {
         let table = &mut self.driver.borrow_mut().health.reports.table;
         if table.obstacle != obstacle {
@@ -256,7 +282,7 @@ mod tests {
             assert_eq!(reports.table.shards[&ShardId(1)].status.id, expected, "{second} {id}");
         }
         for (second, leader) in [(8, 7), (9, 0)] {
-            reports.age(Mono(Duration::from_secs(second)), |_| true);
+            reports.expire(Mono(Duration::from_secs(second)), |_| true);
             assert_eq!(reports.table.shards[&ShardId(1)].status.leader, leader);
         }
     }

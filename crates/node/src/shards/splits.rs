@@ -1,6 +1,8 @@
-//! The steps that the leader of a parent takes in a split, and what a member reports of it
-//! (`docs/decisions/0074`). The root's layout says what is wanted, and may be out of date. What the
-//! group's own record allows is decided here, at the moment of the proposal.
+//! Proposes the steps of a split on the leader of the parent (the group being split), and reports
+//! the split's progress (`docs/decisions/0074`).
+//!
+//! The root group's layout specifies the desired outcome, but may be stale. Each step is therefore
+//! checked against the parent's own split record when the step is proposed.
 
 use std::time::Duration;
 
@@ -19,50 +21,59 @@ use crate::driver::Driver;
 use crate::identity::SplitOrigin;
 use crate::node::Node;
 
-/// How often the leader looks whether the learners have answered.
-const ANSWER_PAUSE: Duration = Duration::from_millis(1);
+/// How often the leader checks whether a split's learners have confirmed that they are ready.
+const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The last split that a group has had a part in, as one of its members sees it.
+/// One member's view of the most recent split in which its group was the parent or the child.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SplitReport {
-    /// Its plan.
+    /// The plan of the split.
     pub plan: Split,
-    /// How far it has got.
+    /// The stage that the split has reached in this group.
     pub stage: Stage,
-    /// This group is the child, and has committed an entry of its own.
+    /// Whether this group is the new shard, and has committed an entry since separating from its
+    /// parent.
     pub has_begun: bool,
-    /// The parent still counts the keys of both parts. SPLIT waits for that.
+    /// Whether the parent is still counting the keys on both sides of the split. The SPLIT entry is
+    /// only proposed after the count.
     pub is_counting: bool,
-    /// Keys of the other side are left.
+    /// Whether this group still stores keys that the split has assigned to the other group.
     pub has_foreign: bool,
-    /// On the parent's leader: the learners that have joined.
+    /// The learners that have joined the parent to form the new shard. Only the parent's leader
+    /// reports this.
     pub learners: Vec<LearnerReport>,
 }
 
-/// How far the learner of a split has got.
+/// The replication progress of a learner that will become a member of the new shard in a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LearnerReport {
-    /// The name of its machine.
+    /// The name of the node that runs the learner.
     pub machine: String,
-    /// The bytes of the log that it lacks; `None` while it needs a snapshot, or gets one. After
-    /// SPLIT it gets none, and a learner that has forked tells the parent nothing any more.
+    /// The learner's replication lag in log bytes, or `None` while it needs or is receiving a
+    /// snapshot. The parent never sends the learner a snapshot taken after the SPLIT entry, and a
+    /// learner that has switched to the new shard stops reporting progress.
     pub lacks_bytes: Option<u64>,
-    /// It answers, and lacks little.
+    /// Whether the learner is responding and its replication lag is small.
     pub has_caught_up: bool,
 }
 
 impl Node {
-    /// The settings for this machine's learner in `plan`, if this is its root.
+    /// Returns the configuration of the learner that this node runs for the split `plan`. Call this
+    /// on the root group's member.
     pub fn config_of_learner(&self, plan: &Split) -> Config {
         let origin = Some(SplitOrigin { split: plan.number, parent: plan.parent });
         Config { origin, ..self.config_of_shard(plan.child) }
     }
 
-    /// `None` if this group has had no part in a split, and for a learner that has not forked.
+    /// Describes this group's most recent split. Returns `None` if there was none, or if this
+    /// member is a split's learner that has not yet switched to the new shard.
     pub fn split_report(&self) -> Option<SplitReport> {
         let replica = &self.driver.borrow().replica;
-        let SplitRecord { plan, stage } =
-            replica.catalog().split().filter(|_| !replica.is_forking())?.clone();
+        let record = replica.catalog().split()?;
+        if replica.is_forking() {
+            return None;
+        }
+        let SplitRecord { plan, stage } = record.clone();
         Some(SplitReport {
             plan,
             stage,
@@ -73,43 +84,45 @@ impl Node {
         })
     }
 
-    /// Takes this group's next step as the parent of a split, if this member leads and one is due.
-    /// True when it is applied.
+    /// Proposes the next step of splitting this group, if this member is the leader and a step is
+    /// due. Returns true once the step has been applied.
     pub async fn lead_split(&self, layout: &Layout) -> bool {
-        let due = |it: &Driver| {
+        let due = |driver: &Driver| {
             next_step(
-                &it.replica,
-                ShardId(it.local.identity.shard),
+                &driver.replica,
+                ShardId(driver.local.identity.shard),
                 layout,
-                it.local.env.clock.wall_ms(),
+                driver.local.env.clock.wall_ms(),
             )
         };
-        if matches!(self.with(|it| due(it)), Some(Step::Split { .. }))
-            && !self.hears_learners().await
+        if matches!(self.with(|driver| due(driver)), Some(Step::Split { .. }))
+            && !self.wait_for_learners().await
         {
             return false;
         }
-        let (asker, answer) = oneshot::channel();
+        let (reply_sender, answer) = oneshot::channel();
         self.with(|driver| {
             let Some(step) = due(driver) else { return };
             tracing::info!("{}", step.describe());
-            // This node has a vote already, so only the note has an effect.
+            // Promoting this member, which is already a voter, changes nothing. The membership
+            // change only serves to carry the split step in its context.
             let steps = vec![MemberChange::Promote(driver.replica.node())];
             let change = Change { steps, context: Note::OfSplit(step).encode() };
-            driver.membership.propose_change(&mut driver.replica, &change, asker);
+            driver.membership.propose_change(&mut driver.replica, &change, reply_sender);
         });
         answer.await == Ok(Ok(AdminReply::Done))
     }
 
-    /// True if the learners could fork at once. The child's slots would wait for whatever they have
-    /// yet to apply.
-    async fn hears_learners(&self) -> bool {
+    /// Waits up to an election timeout for the split's learners to confirm that they have applied
+    /// the log, and returns true if they do. The new shard's slots would be unavailable while the
+    /// learners applied a backlog.
+    async fn wait_for_learners(&self) -> bool {
         let (env, deadline) = self.with(|Driver { local, replica, .. }| {
             replica.ask_learners();
             (local.env.clone(), local.now() + replica.election_timeout())
         });
         while env.clock.now() < deadline {
-            env.clock.sleep(ANSWER_PAUSE).await;
+            env.clock.sleep(LEARNER_POLL_INTERVAL).await;
             if self.with(|it| it.replica.have_learners_answered()) {
                 return true;
             }
@@ -121,12 +134,12 @@ impl Node {
 fn learners(replica: &Replica, group: &Group) -> Vec<LearnerReport> {
     let progress = group.progress();
     let reports = replica.members().forking().filter_map(|(node, row)| {
-        let it = progress.iter().find(|it| it.node == node)?;
-        let is_in_log = !it.snapshot && group.reaches_back_to(it.matched);
+        let learner = progress.iter().find(|learner| learner.node == node)?;
+        let is_in_log = !learner.snapshot && group.reaches_back_to(learner.matched);
         Some(LearnerReport {
             machine: row.name.clone(),
-            lacks_bytes: is_in_log.then(|| group.log_bytes_since(it.matched)),
-            has_caught_up: group.has_caught_up(it),
+            lacks_bytes: is_in_log.then(|| group.log_bytes_since(learner.matched)),
+            has_caught_up: group.has_caught_up(learner),
         })
     });
     reports.collect()
@@ -194,18 +207,23 @@ fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> 
     is_ready.then_some(Step::Split { kept_after, at_ms })
 }
 
-/// Tells a learner that has not forked where the machines are, and whether it has missed its split.
+/// Updates a split's learner that has not yet switched to the new shard: passes on the nodes'
+/// addresses, and detects whether the split has finished without the learner.
 pub(super) fn follow_root(driver: &mut Driver, root: &RootReport) {
     let Driver { local, replica, membership, registration, .. } = driver;
-    let Some(origin) = local.identity.origin.filter(|_| replica.is_forking()) else { return };
+    let Some(origin) = local.identity.origin else { return };
+    if !replica.is_forking() {
+        return;
+    }
     let has_ended = root.layout.as_ref().is_some_and(|it| it.made_by.contains(&origin.split));
     local.of_root.has_split_finished = has_ended;
     if has_ended && replica.is_waiting() && !registration.is_under_way() {
-        // It joins the child as any other member.
+        // The split has finished without this learner, so join the new shard as an ordinary member.
         local.identity.origin = None;
         return replica.fork_into(None);
     }
-    // This machine may be the only one with a member of the parent.
+    // Add this node's own address to the seeds, because it may run the only member of the parent
+    // group.
     let own = (local.identity.name.clone(), local.config.peer_addr.clone());
     local.config.seeds.insert(0, own.1.clone());
     let members = replica.members();

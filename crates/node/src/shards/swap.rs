@@ -22,10 +22,10 @@ impl Node {
     /// # Errors
     /// The roles have changed, `new` has not caught up, or no majority would be reachable.
     pub async fn swap_voter(&self, old: u64, new: u64) -> Result<AdminReply, Error> {
-        let (asker, reply) = oneshot::channel();
+        let (reply_sender, reply) = oneshot::channel();
         self.with(|Driver { replica, membership, .. }| {
             let change = swap(replica, NodeId(old), NodeId(new)).map_err(Error::not_applied)?;
-            membership.propose_change(replica, &change, asker);
+            membership.propose_change(replica, &change, reply_sender);
             Ok::<(), Error>(())
         })?;
         reply.await.unwrap_or_else(|_| Err(Error::unknown("the member has stopped")))
@@ -45,8 +45,9 @@ fn swap(replica: &Replica, old: NodeId, new: NodeId) -> Result<Change, &'static 
     if !missing_for_majority(replica, &after).is_empty() {
         return Err("no majority of the new voters is reachable");
     }
-    // A note changes one row. That must be the old voter's, or the leader would promote it again.
-    // The desired role of the new voter has no effect while it votes.
+    // A membership change can update only one member's desired role. It must update the old voter,
+    // or the leader would promote that member again. The new voter's desired role has no effect
+    // while it is a voter.
     let row = replica.members().get(old).ok_or("the old voter has left")?;
     let demoted = Member { desired_role: DesiredRole::StaysLearner, ..row.clone() };
     Ok(Change {

@@ -1,4 +1,4 @@
-//! The bytes of backups, and the damage that a reader notices.
+//! Tests the encoding of backup files and the detection of corruption.
 
 use quorate_api::backup::archive::Point;
 
@@ -42,7 +42,7 @@ fn the_bytes_of_a_backup_are_fixed() {
     assert_eq!(file[12..16], [9, 0, 0, 0]);
     assert_eq!(file[20..29], [1, 5, 1, 0xac, 2, 2, 9, 0, 10]);
     assert_eq!(file[33..37], [6, 0, 0, 0]);
-    // The zstd frame's own magic.
+    // The magic number of the zstd frame.
     assert_eq!(file[41..45], [0x28, 0xb5, 0x2f, 0xfd]);
     let end = &file[file.len() - 32..];
     assert_eq!(end[..4], [0; 4]);
@@ -121,7 +121,7 @@ fn other_versions_and_kinds_are_named() {
     assert!(matches!(unpacked(b""), Err(BackupError::Foreign)));
 }
 
-/// The start of a backup with two shards, and its three parts.
+/// Builds the sections of a backup with two shards: the file header, the root group and each shard.
 fn with_shards() -> [Vec<u8>; 4] {
     let part = |shard| {
         let cluster = cluster_of_shard(header().cluster, ShardId(shard));
@@ -142,7 +142,8 @@ fn with_shards() -> [Vec<u8>; 4] {
 }
 
 fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
-    let (mut unpacker, mut streams) = (Unpacker::new(file)?, Vec::new());
+    let mut unpacker = Unpacker::new(file)?;
+    let mut streams = Vec::new();
     loop {
         streams.extend(unpacker.block()?.unwrap());
         if !unpacker.next_shard()? {
@@ -153,7 +154,8 @@ fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
 
 #[test]
 fn a_backup_with_shards_has_its_documented_bytes_and_every_flipped_bit_and_cut_is_noticed() {
-    let (start, file) = (&with_shards()[0], with_shards().concat());
+    let start = &with_shards()[0];
+    let file = with_shards().concat();
     assert_eq!(start[20..39], [3, 5, 1, 0xac, 2, 2, 9, 0, 10, 6, 2, 0xac, 2, 9, 7, 0xac, 2, 9, 7]);
     assert_eq!(start[39..], [1, 0x80, 0x40, 2, 0x80, 0x40]);
     assert_eq!(parts(&file).unwrap(), b"012");
@@ -166,7 +168,8 @@ fn a_backup_with_shards_has_its_documented_bytes_and_every_flipped_bit_and_cut_i
 
 #[test]
 fn a_part_that_is_missing_swapped_or_foreign_is_named() {
-    let ([start, root, first, second], foreign) = (with_shards(), packed(&[b"x"]));
+    let [start, root, first, second] = with_shards();
+    let foreign = packed(&[b"x"]);
     for (rest, words) in [
         (&[&root, &first][..], "shard 2: it ends early"),
         (&[&root, &second, &first], "shard 1: its part is of another"),
