@@ -1,4 +1,4 @@
-//! Adds the flag that helps to the reason why a node can't be reached.
+//! Extends connection and TLS errors with advice that names the command-line flag to use.
 
 use std::io;
 

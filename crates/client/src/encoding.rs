@@ -1,5 +1,5 @@
-//! Text files as editors save them: some put a byte-order mark in front of the text, some write
-//! UTF-16.
+//! Decodes text files that users have edited. It removes a UTF-8 byte-order mark, and rejects
+//! UTF-16 with an error that explains the fix.
 
 /// The byte-order mark of UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";

@@ -1,4 +1,5 @@
-//! Why an import, an export or a command ends early.
+//! Defines the error type of imports, exports and other CLI commands. The variant tells the caller
+//! whether the operation can be retried or resumed.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! A small HTTP client for `/v1`: one request per connection, with JSON in both directions.
+//! Implements a small HTTP client for the `/v1` API. It sends one request per connection, and uses
+//! JSON for request and response bodies.
 
 mod cluster;
 mod download;

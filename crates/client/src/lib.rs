@@ -1,7 +1,7 @@
-//! How the commands of the binary reach a cluster, and what they show meanwhile.
+//! Connects the commands of the `quorate` binary to a cluster, and displays replies and progress.
 //!
-//! [`Nodes`] chooses the node. [`redis::Cluster`] and [`http::Cluster`] add the login, and know
-//! when a request may be repeated. Messages name the flags of the binary.
+//! [`Nodes`] selects the node. [`redis::Cluster`] and [`http::Cluster`] add authentication, and
+//! retry a request on another node when that is safe. Error messages refer to the binary's flags.
 
 pub mod advice;
 pub mod encoding;

@@ -1,4 +1,4 @@
-//! The user and password with which a command connects to a node.
+//! Holds the user name and password with which a CLI command authenticates to a node.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 

@@ -1,8 +1,8 @@
-//! Sends the same commands to every member of a cluster, all at the same time.
+//! Sends the same commands to all members of a cluster concurrently.
 //!
-//! The node that names the members is asked on the connection on which it did so: behind a load
-//! balancer, its address may lead to another node next time. The others are asked at the addresses
-//! that they advertise, and only after they have said that they are that member of that cluster.
+//! The connection that fetched the member list is reused to query that node, because behind a load
+//! balancer a new connection could reach a different node. The other members are contacted at their
+//! advertised addresses, and receive the commands only after their name and cluster are verified.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The nodes that a command may ask, and the one loop that tries the next.
+//! Holds the node addresses that a CLI command can use, and implements the failover loop that tries
+//! them in order.
 
 use std::cell::Cell;
 use std::pin::pin;

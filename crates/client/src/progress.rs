@@ -1,4 +1,5 @@
-//! Shows the progress of long work on a terminal. Without a terminal, it shows nothing.
+//! Shows the progress of a long operation on standard error. The progress line is shown only if
+//! standard error is a terminal.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};

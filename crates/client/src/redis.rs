@@ -1,4 +1,4 @@
-//! Clients of the Redis protocol, for the commands that read and write data.
+//! Provides Redis protocol clients for the CLI commands that read and write data.
 
 mod cluster;
 pub mod connection;

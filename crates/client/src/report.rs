@@ -1,4 +1,4 @@
-//! What a node reports about itself and its cluster: `INFO raft`, read over the Redis protocol.
+//! Fetches a node's status and its view of the cluster by sending INFO over the Redis protocol.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -1,4 +1,5 @@
-//! Keys, values and replies for a terminal. No byte of them can control it.
+//! Formats keys, values and replies for a terminal. Control characters are escaped, so that stored
+//! data cannot control the terminal.
 
 use std::fmt::Write as _;
 

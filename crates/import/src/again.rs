@@ -1,10 +1,9 @@
-//! What the commands of a source do not carry over exactly. It is copied again at the cut-over,
-//! while the source is paused.
+//! Recopies data that replaying the source's commands does not reproduce exactly. This happens at
+//! the cut-over, while writes to the source are paused, and covers two cases:
 //!
-//! - No server tells its replicas of every delivery and every consumer, and Redis 7.0 and 7.2 do
-//!   not tell how many entries a group has read, from which its lag comes.
-//! - Some commands have a result that depends on the server: on the order of its tables, its locale
-//!   or its rounding.
+//! - Consumer groups. Redis and Valkey do not replicate every delivery and every consumer. Redis
+//!   7.0 and 7.2 also do not replicate a group's `entries-read` counter, which determines its lag.
+//! - Results of commands that depend on the server's hash table order, locale or rounding.
 
 use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome, key_name};

@@ -1,7 +1,7 @@
-//! Brings keys of a backup back into a cluster that serves its clients (`docs/decisions/0035`).
+//! Restores keys from a backup into a cluster that is serving clients (`docs/decisions/0035`).
 //!
-//! The keys come as an RDB file for each Raft group. Each appears whole or not at all, so nothing
-//! is left to go on with: after a break, the same command begins again.
+//! The input consists of one RDB file per Raft group. Each key is restored atomically, so there is
+//! no progress to save: after an interruption, the same command starts from the beginning.
 
 mod restoring;
 

@@ -1,4 +1,5 @@
-//! Makes blocks for the cluster out of one shard's keys and commands.
+//! Batches the keys and commands of one source shard into blocks. A block is a transaction for the
+//! destination cluster that also stores the import's position in the source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

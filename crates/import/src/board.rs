@@ -1,4 +1,5 @@
-//! What the threads of an import share: its progress, the lag of each shard, and the way to end it.
+//! Holds the state that an import's threads share: the progress, the lag of each source shard, and
+//! the channel on which a thread reports that the import has ended.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,10 +1,12 @@
-//! The chain of steps that an import has in each Raft group of the cluster.
+//! Tracks an import's chain in each Raft group of the destination. A chain is a sequence of
+//! numbered transactions (`IMPORT STEP`), each of which runs only directly after its predecessor.
 //!
-//! The root's record is the import's. Its position is stored only after the shards have everything
-//! before it, so an import goes on from there. A shard may be further, and its own record tells.
+//! The root group stores a position only after the shards have applied all earlier data, so an
+//! import resumes from the root group's position. A shard can be further ahead, and stores its own
+//! position.
 //!
-//! Order matters: the root's chain begins first and ends last. So no shard holds expiry back unless
-//! `IMPORT STATUS` shows an import.
+//! Order matters: the root group's chain begins first and ends last. A shard therefore suspends key
+//! expiry only while `IMPORT STATUS` shows an import.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

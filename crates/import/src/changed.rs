@@ -1,9 +1,10 @@
-//! Follows a server whose commands can't be replayed: they only tell which keys must be copied
-//! again.
+//! Follows a source server whose commands cannot be replayed. The replication stream is used only
+//! to find the modified keys, which are then copied again with DUMP.
 //!
-//! A replay needs expiry to be held back, which would keep the cluster's other keys alive, too. And
-//! with shards it needs the keys of each command in one slot. A key that expires too early is
-//! copied again when it is renewed.
+//! Replaying requires suspending expiry, which would also keep the cluster's other keys alive. In a
+//! sharded cluster, it also requires all keys of a command to be in one slot. Here expiry
+//! continues: if a key expires in the cluster but the source extends its TTL, the key is copied
+//! again.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;

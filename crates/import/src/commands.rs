@@ -1,5 +1,5 @@
-//! The commands of an append-only file or a replication stream: reads them, and decides what the
-//! cluster gets for each.
+//! Parses the commands of an append-only file or a replication stream, and decides whether each
+//! command is forwarded to the cluster, rewritten, skipped or rejected.
 
 use std::io::{self, BufRead, Read as _};
 use std::sync::atomic::Ordering::SeqCst;

@@ -1,4 +1,5 @@
-//! The comparison at the end: reads from the cluster whatever the source has, and counts.
+//! Verifies a completed copy by reading the source's keys back from the cluster, and comparing
+//! values and key counts.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Reads the keys of a running server with SCAN and DUMP. Whatever else it asks may be refused.
+//! Reads the keys of a running server with SCAN and DUMP. The reader tolerates servers that reject
+//! optional commands such as INFO, PEXPIRETIME and FUNCTION LIST.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;

@@ -1,7 +1,8 @@
-//! An import from etcd: all keys at one revision, in pages, with their revisions and leases.
+//! Imports all keys from etcd at a single revision, page by page, and preserves their revisions and
+//! leases.
 //!
-//! The cluster refuses other requests for versioned keys until the last step, so nobody sees a part
-//! of them. Every step may be sent again, and an import that fails is discarded.
+//! The cluster rejects other requests for versioned keys until the final step, so clients never see
+//! a partial import. Every step is safe to retry, and a failed import is discarded.
 
 mod source;
 mod users;

@@ -1,4 +1,5 @@
-//! Learns from a server's keyspace events which keys must be copied again.
+//! Subscribes to a source server's keyspace events, and collects the modified keys that must be
+//! copied again.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;

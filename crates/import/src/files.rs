@@ -1,4 +1,5 @@
-//! An RDB file or an append-only file as the source: a snapshot, commands, or one after the other.
+//! Imports from an RDB file or an append-only file. The input contains a snapshot, commands, or a
+//! snapshot followed by commands.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};

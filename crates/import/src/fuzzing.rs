@@ -1,5 +1,5 @@
-//! Properties that must hold for any bytes read as an append-only file or a manifest. `fuzz/` and a
-//! test check them.
+//! Checks properties that must hold when arbitrary bytes are parsed as an append-only file or a
+//! manifest. `fuzz/` and a unit test call these checks.
 
 use std::io::BufReader;
 

@@ -1,5 +1,5 @@
-//! The stages of an import: survey, copy, cut-over and comparison. If it fails, the operator is
-//! told what is left to do.
+//! Runs the stages of an import: source inspection, copy, cut-over and comparison. After a failure,
+//! this module cleans up and tells the operator how to continue.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,21 +1,22 @@
-//! `quorate import`: copies the data of Redis or Valkey into a cluster, as a client of both.
-//! An import from etcd has [a way of its own](from_etcd), and so has one from a [backup].
+//! Implements `quorate import`, which copies data from Redis or Valkey into a cluster by acting as
+//! a client of both. Imports [from etcd](from_etcd) and from a [backup] have separate entry points.
 //!
 //! ```text
-//!  files    RDB file, AOF directory ----+              +--> survey    what is there, what is unfit
+//!  files    RDB file, AOF directory ----+              +--> survey    counts keys, finds problems
 //!  replica  link --> spool (on disk) ---+-- keys and --+--> blocks --> writer --> the cluster
-//!  scan     SCAN and DUMP, events ------+   commands   +--> compare   reads the cluster again
+//!  scan     SCAN and DUMP, events ------+   commands   +--> compare   verifies the copied keys
 //! ```
 //!
-//! Each block stores the [position](record) that it reaches, and runs only after the block before
-//! it. So an import goes on after any break, and applies nothing twice. With shards, a block is
-//! divided among [routes], and each Raft group has one of the [chains] of steps.
+//! Data is written in transactions called blocks. Each block stores the source [position](record)
+//! that it reaches, and runs only directly after the previous block. An interrupted import can
+//! therefore resume without applying anything twice. In a sharded cluster, a block is divided among
+//! [routes], and each Raft group has its own sequence of blocks (see [chains]).
 //!
-//! Sources have their own names and databases. Keys get those of the [mapping] on their way to a
-//! [sink], and commands in their [translation].
+//! The [mapping] assigns each source key its name and database in the cluster. It is applied to
+//! keys before they reach a [sink], and to commands during [translation].
 //!
-//! Every link, every shard and every writer has a thread that blocks. The main thread draws the
-//! progress, and ends the process at the first failure of any of them.
+//! Each replication link, source shard and writer runs on its own blocking thread. The main thread
+//! displays the progress, and ends the process as soon as any thread fails.
 
 mod again;
 pub mod backup;

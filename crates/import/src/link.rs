@@ -1,7 +1,7 @@
-//! The connection on which a server takes the import for its replica: PSYNC, the snapshot, and the
-//! stream of commands, all into the spool.
+//! Connects to a source server as a replica with PSYNC, and writes the snapshot and the command
+//! stream to the spool, a queue on disk.
 //!
-//! It never says on which port it listens, so Sentinel can't find it and elect it.
+//! The connection never announces a listening port, so Sentinel cannot discover and promote it.
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! The manifest of an AOF directory: which files make the data, and in which order.
+//! Parses the manifest of an AOF directory, which lists the files to load and their order.
 
 use quorate_client::encoding;
 

@@ -1,4 +1,4 @@
-//! Which keys of the source are copied, and the database and the name that each gets.
+//! Selects the source keys to copy, and determines each key's database and name in the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;

@@ -1,4 +1,5 @@
-//! Why a cluster can't take an import, and what the operator can do about it.
+//! Detects conditions in the destination cluster that prevent an import (eviction, an unfinished
+//! import, existing keys), and explains how to resolve them.
 
 use quorate_api::limits::DATABASES;
 use quorate_client::halt::Outcome;

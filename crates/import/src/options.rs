@@ -1,4 +1,4 @@
-//! What is imported, from where, and how.
+//! Defines the validated options of `quorate import`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The cut-over: who asks for it, and the pause of the source's writes.
+//! Implements the cut-over: it waits for the operator's request, pauses writes at the source, and
+//! unpauses the source if the import fails.
 
 use std::io::{self, BufRead as _};
 use std::sync::Arc;

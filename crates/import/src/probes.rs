@@ -1,7 +1,8 @@
-//! The reads that show whether the cluster has a value, and the replies that they must get.
+//! Generates the read commands that verify an imported value, together with their expected replies.
 //!
-//! They are ordinary commands, a few for each piece. So a value of any size is compared in little
-//! memory, and without the code that has written it.
+//! Each piece (a bounded chunk of a value) is checked by a few ordinary Redis commands. The
+//! comparison therefore needs little memory for a value of any size, and is independent of the code
+//! that wrote the value.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! What an import stores in the cluster with each block, so that another process can go on.
+//! Defines the progress record that an import stores in the cluster with each transaction, so that
+//! another process can resume the import.
 
 use std::collections::BTreeMap;
 

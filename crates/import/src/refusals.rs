@@ -1,4 +1,5 @@
-//! What Redis and Valkey execute and Quorate refuses, as far as a command's arguments tell.
+//! Detects commands that Redis or Valkey accept but Quorate would reject, based only on their
+//! arguments.
 
 use quorate_api::Args;
 use quorate_api::command::Spec;

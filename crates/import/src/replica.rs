@@ -1,4 +1,5 @@
-//! A running server as the source, read as its replicas do: a snapshot, and the commands after it.
+//! Imports from a running server through the replication protocol: first a snapshot and then, with
+//! `--follow`, the subsequent commands.
 
 use std::io::BufReader;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What an import or a check says at its end.
+//! Formats the final report of an import or of `--check`, as a table or as JSON.
 
 use std::io::Write;
 use std::time::Duration;

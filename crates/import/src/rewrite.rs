@@ -1,5 +1,5 @@
-//! The commands that a source passes on in a form which the cluster would refuse, or would take in
-//! another sense. A source passes on only what has succeeded there.
+//! Rewrites replicated commands that the cluster would reject or interpret differently. The
+//! rewrites rely on the source propagating only commands that succeeded.
 
 use std::sync::atomic::Ordering::SeqCst;
 

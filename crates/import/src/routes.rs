@@ -1,8 +1,9 @@
-//! Which Raft group of the cluster takes which keys and commands (`docs/decisions/0035`).
+//! Routes imported keys and commands to the cluster's Raft groups (`docs/decisions/0035`).
 //!
-//! Without shards there is one route, for everything. With shards that one leads to the root and
-//! takes only functions. Each range of slots has another, and so have the databases 1 to 15,
-//! because no transaction may use them together with database 0.
+//! A route covers the keys that one transaction may contain. An unsharded cluster has a single
+//! route for everything. In a sharded cluster, that route leads to the root group and carries only
+//! functions. Each slot range has its own route. Databases 1 to 15 share another route, because a
+//! transaction cannot use them together with database 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};

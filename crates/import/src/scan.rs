@@ -1,4 +1,5 @@
-//! A server that allows no PSYNC as the source: SCAN and DUMP, and again for each key that changes.
+//! Imports with SCAN and DUMP from a server that does not allow PSYNC. With `--follow`, each key
+//! that changes is copied again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

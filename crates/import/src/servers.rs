@@ -1,4 +1,5 @@
-//! The servers of a running source: one, or those of each shard of a Redis Cluster.
+//! Discovers the servers of a running source: a standalone server, or the primary and replicas of
+//! each Redis Cluster shard.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The three passes over a source take its keys in the same way, and these are the ways to them.
+//! Defines the trait through which the three passes of an import (inspection, copy and comparison)
+//! receive keys, and feeds snapshots and DUMP payloads to its implementations.
 
 use std::io::{self, BufRead};
 use std::sync::atomic::AtomicU64;

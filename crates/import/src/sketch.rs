@@ -1,8 +1,9 @@
-//! The registers of a HyperLogLog, which are all that it means. Equal ones differ in the count that
-//! a server caches, in when it makes them dense, and in how it cuts their runs.
+//! Decodes the registers of a HyperLogLog for comparison. Equivalent values can differ in their
+//! bytes, because of the cached cardinality, the choice of sparse or dense encoding, and the
+//! boundaries of runs.
 //!
-//! `keyspace/src/types/hyperloglog/sketch.rs` has the encoding. The comparison does without that
-//! code, which has written the value.
+//! `keyspace/src/types/hyperloglog/sketch.rs` defines the encoding. The comparison deliberately
+//! does not reuse that code, because that code wrote the value being verified.
 
 const REGISTERS: usize = 1 << 14;
 const HEAD_BYTES: usize = 16;

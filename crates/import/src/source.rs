@@ -1,4 +1,4 @@
-//! What every kind of source can do.
+//! Defines the interface that the import sources (files, replication and SCAN) implement.
 
 use std::sync::Arc;
 

@@ -1,9 +1,10 @@
-//! A queue on disk for the data that the source has sent and the cluster has not stored yet. Redis
-//! drops a replica that reads slowly, so the link never waits for the cluster.
+//! Queues data on disk that the source has sent and the cluster has not stored yet. Redis
+//! disconnects a replica that reads slowly, so the replication link must never wait for the
+//! cluster.
 //!
 //! ```text
 //! quorate-import-<run>/<shard>/lock
-//!                              snapshot-<offset>    there once it is whole
+//!                              snapshot-<offset>    exists only once it is complete
 //!                              commands-<offset>    the stream from that offset on; a segment
 //! ```
 

@@ -1,4 +1,5 @@
-//! Lists the data of a source and finds what can't be imported, before anything is written.
+//! Inspects a source before anything is written: it counts the keys, estimates their memory usage,
+//! and lists the data that cannot be imported.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The cluster that receives an import: a connection to any node that serves, and the import's
-//! progress as stored there.
+//! Connects to any available node of the destination cluster, and reads and updates the import
+//! progress that the cluster stores.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

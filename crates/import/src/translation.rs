@@ -1,5 +1,6 @@
-//! Gives a command the databases and names that its keys have in the cluster. What would change a
-//! key outside of the import's place there, or needs a key that is not copied, is refused.
+//! Rewrites the key names and database numbers in a source command to their values in the cluster.
+//! A command is rejected if it would modify a key outside the import's destination, or depends on a
+//! key that is not copied.
 
 use quorate_api::{Args, OwnedArgs, command};
 use quorate_client::halt::{Halt, Outcome};

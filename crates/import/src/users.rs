@@ -1,5 +1,6 @@
-//! Copies the users of Redis or Valkey. All are checked before the first one is written, and a user
-//! that the cluster has with the same rules is left alone. So this can be repeated.
+//! Copies the ACL users of Redis or Valkey. All users are validated before the first is written. A
+//! user that already exists in the cluster with the same rules is skipped, so the operation is safe
+//! to repeat.
 
 mod file;
 mod rules;

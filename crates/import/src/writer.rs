@@ -1,7 +1,9 @@
-//! Sends blocks to one Raft group of the cluster, several at a time, and again after a break.
+//! Pipelines an import's transactions (blocks) to one Raft group, and resends them after a
+//! connection failure.
 //!
-//! A block is kept until it is known to be applied. After any failure the cluster's last step says
-//! which ones were. Sending the others again is safe even if their first copies still arrive.
+//! The writer keeps each block until the block is known to be applied. After a failure, the step
+//! number stored in the cluster identifies the applied blocks. Resending the other blocks is safe
+//! even if the original requests are still in flight.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

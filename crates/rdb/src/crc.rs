@@ -1,4 +1,4 @@
-//! The checksum of files and payloads: CRC-64 with Jones' polynomial.
+//! Computes the checksum of RDB files and DUMP payloads: CRC-64 with the Jones polynomial.
 
 /// The polynomial, its bits reversed.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;

@@ -1,4 +1,4 @@
-//! Why something can't be read, and where.
+//! Defines the errors for unreadable RDB data, including the affected key and the byte offset.
 
 use std::{fmt, io};
 

@@ -1,4 +1,4 @@
-//! The numbers of the format: versions, value types and opcodes.
+//! Defines the constants of the RDB format: versions, value types and opcodes.
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
-//! The RDB files and DUMP payloads of Redis and Valkey (`docs/decisions/0034`).
+//! Reads and writes the RDB files and DUMP payloads of Redis and Valkey (`docs/decisions/0034`).
 //!
-//! A value of any size is a sequence of [`Piece`]s, whatever form a server has given it.
+//! A value of any size is represented as a sequence of chunks called [`Piece`]s, regardless of how
+//! the server encoded it.
 //!
 //! ```text
 //!   file ──► Reader ─┐            ┌─► Rebuild ──► commands
@@ -8,8 +9,8 @@
 //!   payload ─► Dump ─┘            └─► dump ─────► payload
 //! ```
 //!
-//! Nothing here believes a length: no more memory is taken than for the bytes that have arrived, or
-//! for what they unpack to within the limits.
+//! The readers never trust a length in the input. They allocate memory only for bytes that have
+//! arrived, or for the decompressed form of those bytes, subject to size limits.
 
 mod crc;
 mod error;

@@ -1,4 +1,5 @@
-//! The payload of FUNCTION DUMP: the code of each library after its opcode, in the frame of DUMP.
+//! Reads and writes the payload of FUNCTION DUMP. The payload contains an opcode and the source
+//! code for each library, and ends with a version and a checksum like a DUMP payload.
 
 use quorate_api::limits::COMMAND_BYTES_MAX;
 

@@ -1,4 +1,4 @@
-//! Keys, and the pieces of their values.
+//! Defines keys and pieces. A piece is a bounded chunk of a value, independent of the RDB encoding.
 
 use std::fmt;
 

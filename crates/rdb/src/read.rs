@@ -1,4 +1,4 @@
-//! From bytes to pieces.
+//! Decodes RDB files and DUMP payloads into pieces, which are bounded chunks of a value.
 
 mod collection;
 mod dump;

@@ -1,4 +1,4 @@
-//! The commands that rebuild a value, one for each piece.
+//! Generates the commands that recreate a value in Quorate, one command per piece of the value.
 
 use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId, OwnedArgs, Span, command};

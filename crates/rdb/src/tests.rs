@@ -1,4 +1,4 @@
-//! What the tests of files and of payloads share.
+//! Provides the value constructors that the tests of RDB files and DUMP payloads share.
 
 mod dumps;
 mod files;

@@ -1,5 +1,6 @@
-//! Pieces as the arguments of the commands that rebuild them (`docs/internals/format.md`). These
-//! are in the log, which therefore does not depend on the formats of any server.
+//! Encodes the pieces of a value as arguments of the commands that recreate the value
+//! (`docs/internals/format.md`). The Raft log stores these arguments, so the log format does not
+//! depend on any server's RDB format.
 //!
 //! ```text
 //! list         element ...

@@ -1,4 +1,5 @@
-//! From pieces to bytes. Values get their plain forms, which all servers with the type read.
+//! Encodes values as RDB files and DUMP payloads. It uses the plain encodings, which every server
+//! that supports the data type can read.
 
 mod file;
 mod joiner;

@@ -1,4 +1,5 @@
-//! The server's side, with certificates that are renewed while it runs.
+//! Accepts TLS connections from clients, with certificates that can be reloaded while the node
+//! runs.
 
 use std::io;
 use std::sync::Arc;

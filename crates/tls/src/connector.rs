@@ -1,4 +1,4 @@
-//! The client's side, for commands that connect to a node.
+//! Opens TLS connections as a client, for example from a CLI command to a node.
 
 use std::future::poll_fn;
 use std::io;

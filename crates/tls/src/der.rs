@@ -1,4 +1,4 @@
-//! Just enough DER for the parts of a certificate that `rustls` does not return.
+//! Implements a minimal DER parser for the certificate fields that `rustls` does not expose.
 
 pub(crate) const BOOLEAN: u8 = 0x01;
 pub(crate) const INTEGER: u8 = 0x02;

@@ -1,4 +1,4 @@
-//! Errors in the certificate files.
+//! Defines the errors for certificate and key files that cannot be loaded.
 
 use std::io;
 use std::path::{Path, PathBuf};

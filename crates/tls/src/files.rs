@@ -1,4 +1,5 @@
-//! The certificates that a server sends and accepts, from PEM files.
+//! Builds a server's TLS configuration from PEM files: its own certificates, and the CAs and
+//! revocation lists for client certificates.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

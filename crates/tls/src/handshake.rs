@@ -1,5 +1,5 @@
-//! TLS handshakes of a node. Their calculations run on a lane, so that the main loop never waits
-//! for them.
+//! Performs a node's TLS handshakes. The cryptographic work runs on a worker thread, so that it
+//! never blocks the event loop.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -1,9 +1,9 @@
-//! TLS for connections: a [`Stream`](quorate_env::Stream) around a stream.
+//! Adds TLS to a connection by wrapping its [`Stream`](quorate_env::Stream).
 //!
-//! A server's handshake takes as much time as a hundred commands, and after a change of leader
-//! thousands of clients connect at once. So its calculations run on a lane, and the main loop only
-//! moves bytes. After the handshake, encryption is cheap, and is done where the bytes are read and
-//! written.
+//! A server-side handshake takes as long as a hundred commands, and thousands of clients reconnect
+//! at once after a leader change. Handshake computations therefore run on a worker thread, while
+//! the event loop only transfers bytes. Encryption after the handshake is cheap, so it runs on the
+//! thread that reads and writes the connection.
 
 mod acceptor;
 mod connector;

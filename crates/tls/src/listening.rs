@@ -1,4 +1,5 @@
-//! A port that accepts TLS and other protocols: the first byte of a connection decides.
+//! Accepts TLS and plaintext connections on the same port, and distinguishes them by the first
+//! byte.
 
 use std::future::{Future, pending};
 use std::io;

@@ -1,6 +1,7 @@
-//! TLS between members. It does not authenticate them: they prove the cluster's secret over the
-//! binding of the TLS connection. So any key is accepted, and nobody needs certificates. An
-//! operator with a certificate authority (CA) can also require its certificates.
+//! Encrypts connections between members. By default, TLS does not authenticate the members: each
+//! member proves that it knows the cluster secret, and the proof covers the TLS channel binding.
+//! Any key is therefore accepted, and certificates are optional. An operator can additionally
+//! require certificates signed by a certificate authority (CA).
 
 use std::io;
 use std::path::PathBuf;

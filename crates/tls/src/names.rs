@@ -1,4 +1,4 @@
-//! The names of a server in its certificate.
+//! Extracts and matches the host names in a server certificate.
 
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -1,4 +1,4 @@
-//! A certificate with its private key.
+//! Loads a certificate chain and its private key, and checks that they match.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,6 @@
-//! Why a TLS connection has failed, in words for operators. Those of `rustls` are names from its
-//! source code. "It" is always the other side of the connection.
+//! Translates TLS failures into messages for operators, because `rustls` errors only show
+//! identifiers from its source code. "The peer", or "it" at the start of a message, is the remote
+//! side of the connection.
 
 use std::io;
 use std::sync::Arc;

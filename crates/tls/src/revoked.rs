@@ -1,5 +1,6 @@
-//! Revocation lists. A certificate is revoked if any of them names it. `rustls` would ask only the
-//! first list of each CA, and reads none of version 1, which openssl makes by default.
+//! Checks certificates against revocation lists (CRLs). A certificate is revoked if any list
+//! contains it. `rustls` would consult only the first list of each CA, and cannot read version 1
+//! lists, which openssl creates by default.
 //!
 //! ```text
 //! list   [02 version] 30 algorithm, 30 issuer, time, [time], [30 entries], [a0 extensions]

@@ -1,4 +1,5 @@
-//! A connection after its handshake: plain bytes on our side, encrypted ones on the other.
+//! Wraps a connection that has completed its TLS handshake. Callers read and write plaintext, and
+//! the underlying connection carries the encrypted bytes.
 
 use std::io::{self, BufRead as _, IoSlice, Write as _};
 use std::pin::Pin;

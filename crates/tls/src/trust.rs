@@ -1,9 +1,10 @@
-//! Decides whether a trusted CA has signed a certificate.
+//! Verifies that a certificate was signed by a trusted CA.
 //!
-//! `rustls` follows the rules of the public web, and refuses two kinds of certificates that openssl
-//! makes by default and that Redis and its clients accept: those of version 1, and those that are
-//! marked as a CA, as self-signed ones are. These are checked here. They must be signed by
-//! a trusted CA itself, so there is no chain to build. All others are left to `rustls`.
+//! `rustls` follows the rules of the public web PKI, and rejects two kinds of certificates that
+//! openssl creates by default and that Redis and its clients accept: version 1 certificates, and
+//! certificates marked as a CA, as self-signed certificates are. This module verifies those two
+//! kinds. A trusted CA must have signed them directly, so there is no chain to build. `rustls`
+//! verifies all other certificates.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! How each side of a handshake checks the other one.
+//! Contains the certificate verifiers with which each side of a TLS handshake checks its peer.
 
 mod client;
 mod member;

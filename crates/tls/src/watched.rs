@@ -1,4 +1,5 @@
-//! Files that an operator may replace while the server runs.
+//! Polls the certificate files, and reloads them when an operator replaces them while the node
+//! runs.
 
 use std::future::{Future as _, poll_fn};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Moves encrypted bytes between the TLS state of a connection and the connection itself.
+//! Transfers encrypted bytes between a `rustls` session and the underlying connection.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::pin::{Pin, pin};

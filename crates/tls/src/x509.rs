@@ -1,4 +1,5 @@
-//! The fields of a certificate, for what `rustls` does not return or does not read (RFC 5280).
+//! Parses X.509 certificates (RFC 5280) to obtain the fields that `rustls` does not expose or
+//! cannot read.
 //!
 //! ```text
 //! signed       30 { 30 body, 30 algorithm, 03 signature }

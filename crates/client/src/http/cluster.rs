@@ -1,4 +1,4 @@
-//! Requests over HTTP that outlast the loss of a node.
+//! Sends HTTP requests to a cluster, and fails over to another node when the current node fails.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Begins the download of a backup, whose body is too large to keep in memory.
+//! Starts the download of a backup. The caller streams the response body, which is too large to
+//! keep in memory.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One blocking connection to a cluster, which moves to another node when its own fails.
+//! Maintains one blocking connection to a cluster, and reconnects to another node when the current
+//! node fails.
 
 use quorate_api::limits::MEMBERS_MAX;
 use quorate_resp::Value;

@@ -1,4 +1,4 @@
-//! A blocking connection in the Redis protocol, to a node or to a server of Redis.
+//! Implements a blocking Redis protocol connection to a Quorate node or a Redis server.
 
 use std::fmt;
 use std::io::{self, Write as _};

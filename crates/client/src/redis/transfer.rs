@@ -1,4 +1,4 @@
-//! The RDB file with which a server answers SYNC or PSYNC.
+//! Receives the RDB file that a server sends in reply to SYNC or PSYNC.
 
 use super::connection::Connection;
 use crate::halt::{Halt, Outcome};

@@ -1,7 +1,7 @@
-//! Writes keys among those of running clients, each in one step that all see at once.
+//! Writes restored keys atomically, so that concurrent clients never see a partial value.
 //!
-//! A small key is written within one block. A large one grows under a temporary name, and is then
-//! renamed. Blocks are steps of an import, so none is applied twice.
+//! A small key is written in one transaction. A large key is built under a temporary name and then
+//! renamed. Each transaction carries an `IMPORT STEP` number, so it cannot be applied twice.
 
 use std::mem::take;
 use std::sync::Arc;

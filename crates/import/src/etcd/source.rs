@@ -1,4 +1,4 @@
-//! Blocking calls of etcd's API, which connect again after a failure.
+//! Makes blocking calls to etcd's API, and reconnects after a failure.
 
 use std::future::pending;
 use std::time::Duration;

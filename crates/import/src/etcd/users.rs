@@ -1,4 +1,5 @@
-//! Copies etcd's roles and users. etcd hands out no passwords, so the users get none.
+//! Copies etcd's roles and users. etcd does not export passwords, so the users are created without
+//! passwords.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The users in an ACL file, or in a `redis.conf`. No message shows a line, which may have a
-//! password.
+//! Parses the users in an ACL file or a `redis.conf`. Error messages never quote a line, because it
+//! could contain a password.
 
 use std::io::Read as _;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! The rules that a user of the source gets in the cluster. No message shows a word that may be a
-//! password.
+//! Translates a source user's ACL rules into rules for the cluster. Error messages never quote a
+//! word that could be a password.
 
 use quorate_api::acl::{self, User, Wrong};
 use quorate_api::limits::{USER_BYTES_MAX, USER_NAME_BYTES_MAX};

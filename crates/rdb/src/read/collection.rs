@@ -1,4 +1,4 @@
-//! Lists, sets, sorted sets and hashes, in all their forms.
+//! Decodes the RDB encodings of lists, sets, sorted sets and hashes.
 //!
 //! ```text
 //! plain        how many | { element } ...

@@ -1,10 +1,10 @@
-//! A payload of DUMP.
+//! Verifies and decodes a DUMP payload.
 //!
 //! ```text
 //! type | the value in the form of that type | version u16 | CRC-64 of all before u64
 //! ```
 //!
-//! Numbers of the frame are little-endian.
+//! The version and the checksum are little-endian.
 
 use super::input::Input;
 use super::value::{self, Value};

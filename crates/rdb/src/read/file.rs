@@ -1,4 +1,4 @@
-//! An RDB file.
+//! Reads an RDB file incrementally, and verifies its checksum at the end.
 //!
 //! ```text
 //! REDIS0014 or VALKEY080 | { opcode and its data, or: type | key | value } ... | ff | CRC-64 u64

@@ -1,5 +1,5 @@
-//! What Quorate does not have, read only to find its end and its name: arrays, and the data of
-//! modules.
+//! Skips data that Quorate does not support: arrays and module data. The data is parsed only to
+//! find its end and the module's name.
 
 use std::io::BufRead;
 

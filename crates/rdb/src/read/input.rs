@@ -1,7 +1,7 @@
-//! The bytes of a file or a payload, read as lengths and strings.
+//! Decodes the lengths and strings of an RDB file or a DUMP payload.
 //!
-//! A length is big-endian, and has one, two, five or nine bytes. A string may be a number, or
-//! compressed.
+//! A length is big-endian, and occupies one, two, five or nine bytes. A string can be stored
+//! verbatim, as an integer, or compressed.
 
 use std::io::{BufRead, ErrorKind};
 

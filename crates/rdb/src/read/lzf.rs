@@ -1,4 +1,4 @@
-//! LZF, with which Redis packs long strings. Each part begins with a byte:
+//! Decompresses LZF, which Redis uses for long strings. Each chunk begins with a control byte:
 //!
 //! ```text
 //! 000nnnnn                      n + 1 bytes follow as they are

@@ -1,5 +1,5 @@
-//! The forms in which servers keep small collections, and write them as one string: listpacks since
-//! Redis 7.0, ziplists before it, and sets of integers.
+//! Decodes the compact encodings that store a small collection as one string: listpacks (since
+//! Redis 7.0), ziplists (before Redis 7.0) and intsets.
 //!
 //! ```text
 //! listpack  bytes u32 | elements u16 | { encoding and length | content | length of all that } ... | ff

@@ -1,5 +1,5 @@
-//! Streams. First come nodes of entries, each a listpack under the ID of its first entry. The
-//! stream's counters and groups follow.
+//! Decodes a stream. The entries come first, in listpack nodes that are each keyed by the ID of
+//! their first entry. The stream's counters and consumer groups follow.
 //!
 //! ```text
 //! nodes | { ID, 16 bytes as a string | listpack } ... | length | last ID

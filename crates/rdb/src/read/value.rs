@@ -1,4 +1,5 @@
-//! A value of any type, in a file or a payload.
+//! Selects the decoder for a value's type, and skips the rest of a value that is damaged or
+//! unsupported.
 
 use std::io::BufRead;
 

@@ -1,4 +1,4 @@
-//! Payloads of DUMP.
+//! Tests the reading and writing of DUMP payloads.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 

@@ -1,4 +1,5 @@
-//! Files. Those of real servers are from `testdata/make`.
+//! Tests the reading and writing of RDB files. `testdata/make` generates the files that come from
+//! real servers.
 
 use std::collections::BTreeMap;
 use std::io::BufReader;

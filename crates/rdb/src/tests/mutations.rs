@@ -1,4 +1,5 @@
-//! Files of real servers, changed at random. `fuzz/` goes deeper.
+//! Tests the reader with randomly mutated RDB files from real servers. `fuzz/` tests the reader
+//! more thoroughly.
 
 use std::panic::catch_unwind;
 

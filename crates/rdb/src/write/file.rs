@@ -1,4 +1,4 @@
-//! An RDB file.
+//! Writes an RDB file incrementally.
 
 use super::stream::{self, GroupPart};
 use super::value::{Encoder, Outline};

@@ -1,4 +1,4 @@
-//! One RDB file out of several.
+//! Merges several RDB files with distinct keys into one file.
 
 use crate::crc;
 use crate::format::opcode;

@@ -1,4 +1,4 @@
-//! A listpack under construction.
+//! Builds a listpack, one element at a time.
 
 use crate::format::{PACK_END, back_bytes, is_disputed};
 

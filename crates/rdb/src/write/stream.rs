@@ -1,4 +1,4 @@
-//! The nodes and groups of a stream. `read/stream` has the pictures.
+//! Encodes the listpack nodes and consumer groups of a stream. `read/stream` documents the layout.
 
 use super::listpack::Listpack;
 use super::{put_number, put_string};

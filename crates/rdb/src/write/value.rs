@@ -1,4 +1,5 @@
-//! A value, in two passes over its pieces: the format has counts before what they count.
+//! Encodes a value in two passes over its pieces. The first pass counts the elements, because the
+//! RDB format stores each count before the elements.
 
 use super::listpack::Listpack;
 use super::stream::{self, GroupPart, put_id};

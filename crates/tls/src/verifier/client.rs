@@ -1,4 +1,4 @@
-//! How the side that accepts a connection checks the certificate of a client or a member.
+//! Verifies the certificate of a client or a member on an incoming connection.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How a dialler checks the key or certificate of another member.
+//! Verifies the key or certificate of another member on an outgoing connection.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{

@@ -1,4 +1,4 @@
-//! How a command checks the certificate of the node that it connects to.
+//! Verifies a server's certificate and host name when a client, such as a CLI command, connects.
 
 use quorate_env::net::is_named;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

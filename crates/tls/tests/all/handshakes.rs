@@ -1,5 +1,5 @@
-//! Clients and servers connect over a network inside of the process, with the certificates in
-//! `data`.
+//! Tests TLS handshakes between clients and servers over an in-process network, with the
+//! certificates in `data`.
 
 mod made_by_openssl;
 

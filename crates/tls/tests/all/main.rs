@@ -1,5 +1,5 @@
-//! The tests of handshakes, with clients and between members. They are one program, because each
-//! program costs a build and a link.
+//! Combines the client and member handshake tests into one binary, because each additional test
+//! binary must be compiled and linked.
 
 #![allow(
     clippy::disallowed_methods,

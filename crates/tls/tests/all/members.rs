@@ -1,4 +1,4 @@
-//! Encrypted connections between members, over a network within the process.
+//! Tests encrypted connections between members over an in-process network.
 
 use std::future::{Future, poll_fn};
 use std::io;

@@ -1,4 +1,4 @@
-//! The consumer groups of a stream.
+//! Decodes the consumer groups of a stream.
 //!
 //! ```text
 //! name | last delivered ID | entries read (since Redis 7.0)
@@ -8,7 +8,8 @@
 //!   | released | { ID, 16 bytes } ...                                      since Redis 8.8
 //! ```
 //!
-//! The pending entries come before their owners, so those of one group are held in memory.
+//! Pending entries precede the consumers that own them, so the reader holds all pending entries of
+//! one group in memory.
 
 use std::io::BufRead;
 

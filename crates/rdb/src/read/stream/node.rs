@@ -1,4 +1,4 @@
-//! The listpack of a stream's node.
+//! Decodes the entries in one listpack node of a stream.
 //!
 //! ```text
 //! entries | deleted ones | fields | { name } ... | 0

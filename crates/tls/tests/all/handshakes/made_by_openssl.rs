@@ -1,4 +1,5 @@
-//! Certificates, lists and files as people make them, and as they get them wrong.
+//! Tests certificates and revocation lists as operators typically create them with openssl, and the
+//! errors for common mistakes in these files.
 
 use quorate_tls::UserField;
 
