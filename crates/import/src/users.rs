@@ -79,9 +79,7 @@ impl Users {
         for name in &chosen.skipped {
             if wanted.remove(name.as_bytes()).is_none() {
                 let name = Quoted(name.as_bytes());
-                survey
-                    .notes
-                    .push(format!("the user {name} in --skip-user does not exist at the source"));
+                survey.notes.push(format!("--skip-user: the source has no user {name}"));
             }
         }
         let default = wanted.remove(DEFAULT_USER);
@@ -93,9 +91,7 @@ impl Users {
             {
                 Ok(translated) => translated,
                 Err(why) => {
-                    survey
-                        .problems
-                        .add(format!("{user}: {why}. Fix the user at the source, or pass {skip}"));
+                    survey.problems.add(format!("{user}: {why}. Fix the user, or pass {skip}"));
                     continue;
                 }
             };
@@ -128,9 +124,7 @@ impl Users {
         }
         let new = users.changes.keys().filter(|name| !existing.contains_key(*name)).count();
         if new > 0 && existing.len() + new > USERS_MAX {
-            survey
-                .problems
-                .add(format!("the import would exceed the limit of {USERS_MAX} users per cluster"));
+            survey.problems.add(format!("a cluster can have at most {USERS_MAX} users"));
         }
         survey.notes.extend(of_default(default.as_deref(), &existing));
         if users.count > 0 && !mapping.databases.is_empty() && mapping.prefix.is_empty() {

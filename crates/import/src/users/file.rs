@@ -46,9 +46,7 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
     if [&b"REDIS0"[..], b"VALKEY0", b"*"].iter().any(|head| bytes.starts_with(head)) {
         return Err(NO_USERS.to_owned());
     } else if bytes.contains(&0) {
-        return Err(
-            "the file is not UTF-8 text. If it is encoded as UTF-16, save it as UTF-8".to_owned()
-        );
+        return Err("the file is not UTF-8 text; if it is UTF-16, save it as UTF-8".to_owned());
     } else if bytes.len() as u64 > BYTES_MAX {
         return Err("the file is too large to be an ACL file or a redis.conf".to_owned());
     }
@@ -87,9 +85,7 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
             }
             [first, file] if is(first, "aclfile") && !file.is_empty() => {
                 let file = shown::plain(file);
-                return Err(wrong(&format!(
-                    "the users are defined in {file}: import that file instead"
-                )));
+                return Err(wrong(&format!("users are defined in {file}: import that file")));
             }
             [first, file] if is(first, "include") => {
                 notes.push(format!(
