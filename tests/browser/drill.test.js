@@ -114,7 +114,7 @@ test("each button does what it says, and nothing is lost", async (t) => {
 
   // The picture still shows a leader that another tab has paused, so a click must not kill it.
   const second = await leader(page);
-  await page.getByRole("button", { name: "Pause the picture" }).click();
+  await page.getByRole("button", { name: "Pause playback" }).click();
   await page.evaluate((id) => fetch(`/drill/nodes/${id}/pause`, { method: "POST" }), second);
   const behind = async () =>
     Number.parseInt(await page.locator(".playback .badge").innerText(), 10);
@@ -123,19 +123,19 @@ test("each button does what it says, and nothing is lost", async (t) => {
   await has(page, second, "leader");
   await checkLooks(page, "drill-paused");
   await click(page, `Kill ${second}`);
-  await page.getByText(`Not done: the picture was behind, and ${second} is now paused`).waitFor();
+  await page.getByText(`Not done: the view was outdated, and ${second} is now paused`).waitFor();
   await click(page, `Resume ${second}`);
   await has(page, second, "follower");
 
-  await page.getByRole("button", { name: "Pause the picture" }).click();
-  await page.getByRole("combobox", { name: "Speed of the picture" }).selectOption("4×");
+  await page.getByRole("button", { name: "Pause playback" }).click();
+  await page.getByRole("combobox", { name: "Playback speed" }).selectOption("4×");
   const acknowledged = () => page.locator("[data-count=acknowledged]").innerText();
   const atPause = await acknowledged();
   await until("steps reach the next write", async () => {
     await page.getByRole("button", { name: "Step" }).click();
     return (await acknowledged()) !== atPause;
   });
-  await page.getByRole("button", { name: "Play" }).click();
+  await page.getByRole("button", { name: "Play", exact: true }).click();
   await page.getByText("Live", { exact: true }).waitFor();
 
   const third = await leader(page);
@@ -205,7 +205,7 @@ test("a scene that the user contradicts says so, and can begin again", async (t)
     return id;
   };
   /** @param {string} why */
-  const stops = (why) => scenes.getByText(`The scene can't go on: ${why}.`).waitFor();
+  const stops = (why) => scenes.getByText(`The scene can't continue: ${why}.`).waitFor();
   /** Waits out the election that a fault may still cause, which would tell another story. */
   const settle = async () => {
     await click(page, "Real time");
@@ -240,7 +240,7 @@ test("a scene that the user contradicts says so, and can begin again", async (t)
   await settle();
   await scenes.getByText(/^1 of/).waitFor();
   await run(["member", "remove", behind]);
-  await scenes.getByText(/can't go on: (the number of voters|n\d was removed)/).waitFor();
+  await scenes.getByText(/can't continue: (the number of voters|n\d was removed)/).waitFor();
   await scenes.getByRole("button", { name: "Begin again" }).waitFor();
 });
 
@@ -282,7 +282,7 @@ test("each scene plays to its end", async (t) => {
     });
   const finish = async () => {
     await readUpTo(/Finish/);
-    await scenes.getByText(/The end: [1-9]\d* writes are there, 0 lost/).waitFor();
+    await scenes.getByText(/The end: [1-9]\d* writes verified, 0 lost/).waitFor();
     assert.doesNotMatch(await scenes.innerText(), /undefined|NaN/);
     await next(/Finish/);
   };

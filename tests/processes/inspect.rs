@@ -176,5 +176,5 @@ fn completions_and_manual_pages_come_from_the_flags() {
         page("quorate-status.1").contains("Possible values")
             && !page("quorate-demo.1").contains("Possible values")
     );
-    assert!(page("quorate-backup-restore.1").contains("revisions go on"));
+    assert!(page("quorate-backup-restore.1").contains("revisions start far above"));
 }

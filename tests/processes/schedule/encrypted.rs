@@ -141,7 +141,7 @@ fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
     for change in [&["set", "backup-key-file", &new][..], &["reset", "backup-key-file"]] {
         let ended = quorate::run(&[&["config"], change, &["--addr", &addr]].concat());
         assert!(ended.code != Some(0), "{ended:?}");
-        assert!((ended.err + &ended.out).contains("changes only on the machine"));
+        assert!((ended.err + &ended.out).contains("cannot be changed remotely"));
     }
     let mut told = cluster.log_text(0) + &cluster.ask::<String>(0, &["INFO", "everything"]);
     for path in ["/v1/node", "/v1/settings", "/v1/doctor", "/metrics"] {

@@ -138,7 +138,7 @@ fn a_member_reports_the_updates_that_it_refuses_and_applies_the_others() {
     wait_for_values(&cluster, "backup-keep", &["500"; 2]);
     wait_for_values(&cluster, "backup-to", &[""; 2]);
     let output = done(&cluster, 0, &["config", "max-memory", "--node", "n2"]);
-    for reason in ["changes only on the machine", "there is no setting", "this machine has only"] {
+    for reason in ["cannot be changed remotely", "there is no setting", "this machine has only"] {
         assert!(output.contains(reason), "{output}");
     }
     for (version, reason) in [(4, "a newer request"), (u64::MAX, "is too high")] {
