@@ -49,7 +49,7 @@ fn an_aof_is_replayed_without_expiry_and_without_its_cut_end() {
         fs::write(&last, [&fs::read(&last).unwrap(), &open[..]].concat()).unwrap();
 
         let said = Import::start(&cluster, &[&text(&redis.path("appendonlydir"))]).succeeds();
-        assert!(said.contains(&format!("its last {} bytes are left out", open.len())), "{said}");
+        assert!(said.contains(&format!("its last {} bytes are ignored", open.len())), "{said}");
         assert_eq!(cluster.ask::<i64>(0, &["GET", "renewed"]), 2);
         assert_equal(&[&redis.addr], cluster.addr(0));
         cluster.tell(0, &["FLUSHALL"]);
@@ -65,7 +65,7 @@ fn what_is_damaged_or_does_not_fit_is_named_before_anything_is_written() {
     let (file, damaged) = (fs::read(redis.save()).unwrap(), redis.path("damaged.rdb"));
     let value_at = file.windows(3).position(|it| it == b"cut").unwrap() + 100;
     fs::write(&damaged, &file[..value_at]).unwrap();
-    Import::start(&cluster, &[&text(&damaged)]).fails_with(&["key \"cut\"", "end too early"]);
+    Import::start(&cluster, &[&text(&damaged)]).fails_with(&["key \"cut\"", "is truncated"]);
     fs::write(&damaged, [&file[..value_at], b"!", &file[value_at + 1..]].concat()).unwrap();
     Import::start(&cluster, &[&text(&damaged)]).fails_with(&["checksum"]);
 
@@ -88,8 +88,8 @@ fn damage_that_hides_the_rest_of_an_append_only_file_is_not_taken_for_a_crash() 
     let path = cluster.dir().join("appendonly.aof");
     let (multi, set) = ("*1\r\n$5\r\nMULTI\r\n", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");
     for (commands, why) in [
-        ([set, &set.replace("$1\r\nv", "$999\r\nv"), set].concat(), "at byte 27 has no end"),
-        ([set, multi, &set.repeat(5000)].concat(), "at byte 27 has no end"),
+        ([set, &set.replace("$1\r\nv", "$999\r\nv"), set].concat(), "at byte 27 does not end"),
+        ([set, multi, &set.repeat(5000)].concat(), "at byte 27 does not end"),
         ([set, multi, set, multi].concat(), "at byte 27 is damaged: this MULTI has no EXEC"),
     ] {
         fs::write(&path, commands).unwrap();
@@ -129,11 +129,11 @@ fn an_import_that_ran_out_of_memory_within_a_list_goes_on_and_doubles_nothing() 
     for source in [redis.save(), text(&redis.path("appendonlydir"))] {
         limit("4000000");
         Import::start(&cluster, &[&source])
-            .fails_with(&["config set max-memory", "the same command goes"]);
+            .fails_with(&["config set max-memory", "the same command to resume"]);
         assert!(cluster.ask::<i64>(0, &["LLEN", "list"]) > 0);
         Import::start(&cluster, &[&redis.url]).fails_with(&["unfinished import of files"]);
         limit("1000000000");
-        assert!(Import::start(&cluster, &[&source]).succeeds().contains("going on"));
+        assert!(Import::start(&cluster, &[&source]).succeeds().contains("resuming"));
         assert_equal(&[&redis.addr], cluster.addr(0));
         cluster.tell(0, &["FLUSHALL"]);
     }

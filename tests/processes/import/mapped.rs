@@ -76,7 +76,7 @@ fn every_kind_of_source_arrives_beside_the_others_under_its_prefix() {
         start(&source, prefix, &[]).succeeds();
         assert_arrived(prefix);
     }
-    start(&redis.url, "file:", &[]).fails_with(&["in the place of --db 0:3", "--add-prefix file:"]);
+    start(&redis.url, "file:", &[]).fails_with(&["selected by --db 0:3", "--add-prefix file:"]);
     assert_eq!(count(&cluster, "SELECT 15; DBSIZE"), 0);
     assert_finished(&cluster);
 
@@ -145,7 +145,7 @@ fn the_url_of_an_application_is_followed_into_a_cluster_with_a_key_as_the_advice
     await_count(&cluster, "DEL renewed", 1);
     redis.tell("PERSIST renewed");
     drop(import);
-    Import::start(&cluster, &[&url, "--follow"]).fails_with(&["give --merge, too"]);
+    Import::start(&cluster, &[&url, "--follow"]).fails_with(&["pass --merge again"]);
     Import::start(&cluster, &[&url, "--cut-over", "--merge"]).succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
 
@@ -164,6 +164,6 @@ fn a_second_source_does_not_replace_a_library_of_the_first() {
             format!("#!lua name=l\nredis.register_function('f', function() return {result} end)");
         command(&["FUNCTION", "LOAD", &code]).exec(&mut connect(addr).unwrap()).unwrap();
     }
-    Import::start(&cluster, &[&redis.save(), "--db", "0:1"]).fails_with(&["with other code"]);
+    Import::start(&cluster, &[&redis.save(), "--db", "0:1"]).fails_with(&["with different code"]);
     assert_eq!(count(&cluster, "FCALL f 0"), 2);
 }

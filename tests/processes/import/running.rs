@@ -94,7 +94,7 @@ fn each_server_is_followed_through_the_death_of_the_leader_the_link_and_the_impo
         });
         redis.offer(WRITES);
         let said = import.cut_over().succeeds();
-        assert!(said.contains("going on") && said.contains("stay paused"), "{said}");
+        assert!(said.contains("resuming") && said.contains("stay paused"), "{said}");
         assert!(is_paused(&redis));
         assert!(redis.ask::<String>("INFO stats").contains("sync_full:1\r"), "{program}");
         assert_equal(&[&redis.addr], cluster.addr(cluster.running()[0]));
@@ -169,10 +169,10 @@ fn writes_that_are_lost_or_refused_end_the_import_for_good() {
     drop(Import::start(&cluster, &args).caught_up());
     // A wrong address does no harm.
     let other = Redis::start(&program, &[]);
-    Import::start(&cluster, &[&other.url, "--follow"]).fails_with(&["another server"]);
+    Import::start(&cluster, &[&other.url, "--follow"]).fails_with(&["a different server"]);
     let import = Import::start(&cluster, &args[..2]).caught_up();
     import.signal(Signal::TERM);
-    import.fails_with(&["the same command goes on", "No key expires"]);
+    import.fails_with(&["the same command to resume", "No key expires"]);
     redis.eval("for n = 1, 200 do redis.call('SET', 'k', string.rep('x', 10000)) end");
     Import::start(&cluster, &args[..2]).fails_with(&["repl-backlog-size", "--restart"]);
 
@@ -180,7 +180,7 @@ fn writes_that_are_lost_or_refused_end_the_import_for_good() {
     cluster.ask::<i64>(0, &["SADD", "n", "member"]);
     redis.tell("INCR n");
     import.fails_with(&["\"INCR\" of key \"n\" of database 0: WRONGTYPE"]);
-    Import::start(&cluster, &args[..2]).fails_with(&["can't go on", "WRONGTYPE"]);
+    Import::start(&cluster, &args[..2]).fails_with(&["can't be resumed", "WRONGTYPE"]);
 }
 
 #[test]
@@ -271,9 +271,9 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
     redis.fill();
     redis.tell("ACL SETUSER reader on >secret ~* &* +scan +dump +pttl +select");
     let url = format!("redis://reader:secret@{}", redis.addr);
-    Import::start(&cluster, &[&url]).fails_with(&["refuses PSYNC", "--scan"]);
+    Import::start(&cluster, &[&url]).fails_with(&["rejected PSYNC", "--scan"]);
     let said = Import::start(&cluster, &[&url, "--scan"]).succeeds();
-    assert!(said.contains("lists no functions"), "{said}");
+    assert!(said.contains("no functions are copied"), "{said}");
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), redis.ask::<i64>("DBSIZE"));
     assert!(cluster.ask::<i64>(0, &["TTL", "expiring"]) > 9000);
     cluster.tell(0, &["FLUSHALL"]);

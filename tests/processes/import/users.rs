@@ -78,7 +78,7 @@ fn no_user_is_replaced_unasked_and_the_import_keeps_its_own_login() {
     import(&["--only-users", "--skip-user", "app"]).succeeds();
     assert!(may(&cluster, ["app", "old"], "GET k") && may(&cluster, ["fresh", "new"], "RESET"));
     let said = import(&["--only-users", "--replace-users"]).succeeds();
-    assert!(said.contains("\"admin\" is not copied") && said.contains("lacks: +arget"), "{said}");
+    assert!(said.contains("\"admin\" is not copied") && said.contains("support: +arget"), "{said}");
     assert!(may(&cluster, ["app", "new"], "GET k") && !may(&cluster, ["app", "old"], "GET k"));
     assert!(may(&cluster, ["admin", "secret"], "GET k"));
 }

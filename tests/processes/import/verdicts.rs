@@ -170,13 +170,13 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
             .exec(&mut connect(&redis.addr).unwrap())
             .unwrap();
         check(&redis).fails_with(&[
-            "\"far\" of database 0: it makes a string of 34000001 bytes",
-            "\"bit\" of database 0: it makes a string",
-            "\"field\" of database 0: it makes a string",
-            "a key may have 65536 bytes",
-            "names database 16",
-            "names database 17",
-            "names database 18",
+            "\"far\" of database 0: the command creates a string of 34000001 bytes",
+            "\"bit\" of database 0: the command creates a string",
+            "\"field\" of database 0: the command creates a string",
+            "the key exceeds the limit of 65536 bytes",
+            "uses database 16",
+            "uses database 17",
+            "uses database 18",
             "\"array\" of database 0: Quorate can't hold an array",
         ]);
     }
@@ -186,7 +186,7 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
     let code = "#!lua name=own\nlocal v = server.VALKEY_VERSION server.register_function('f', function() end)";
     load(&redis.addr, code);
     let library = "can't load the library \"#!lua name=own\"";
-    check(&redis).fails_with(&["\"inside\" of database 0: Quorate has no BYPOLYGON", library]);
+    check(&redis).fails_with(&["\"inside\" of database 0: Quorate does not support BYPOLYGON", library]);
     Import::start(&cluster, &[&redis.url, "--check"]).fails_with(&[library, "VALKEY_VERSION"]);
 }
 

@@ -103,7 +103,7 @@ fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twic
     });
     until("the shards know the new limit", LONG, || {
         let ended = quorate::run(&["import", &aof, "--addr", addr]);
-        assert!(ended.err.contains("going on"), "{ended:?}");
+        assert!(ended.err.contains("resuming"), "{ended:?}");
         if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
     });
     assert_equal(&[&redis.addr], addr);
@@ -146,7 +146,7 @@ fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import(
         if second.ask::<u64>("EXISTS {a}clock") == 0 { Ok(()) } else { Err(String::new()) }
     });
     import.signal(Signal::CONT);
-    assert!(import.cut_over().succeeds().contains("going on"));
+    assert!(import.cut_over().succeeds().contains("resuming"));
     assert_equal(&[&first.addr, &second.addr], cluster.addr(1));
     assert_finished_in_all_shards(&cluster);
 }
