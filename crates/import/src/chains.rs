@@ -79,7 +79,7 @@ impl Chains {
                 continue;
             } else if !record.shards.is_empty() && record.spoiled.is_none() {
                 return Err(Halt::Spoiled(format!(
-                    "IMPORT END has ended it in shard {}",
+                    "IMPORT END has ended the import in shard {}",
                     route.shard
                 )));
             } else if status.step != 0 {

@@ -57,12 +57,12 @@ impl<'a> Changed<'a> {
             Some(Meaning::Same | Meaning::Instead(_)) => {
                 return Err(translation::unfollowable(
                     args,
-                    "the cluster has other keys, or shards",
+                    "the cluster is sharded, or contains other keys than the imported keys",
                 ));
             }
             Some(_) => {}
             None if command.hides_keys() && selection.mapping.database(*db).is_some() => {
-                let why = "it is larger than a command of Quorate may be";
+                let why = "the command exceeds Quorate's size limit";
                 return Err(translation::unfollowable(args, why));
             }
             None => {

@@ -281,7 +281,7 @@ pub(crate) fn apart_from_keys(
         && is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"])
     {
         return Err(Halt::Spoiled(format!(
-            "it has sent {}: slots were moved or flushed, which can't be followed",
+            "the source sent {}: slots were migrated or flushed, which can't be followed",
             Quoted(args.at(0))
         )));
     } else if origin == (Origin::Shard { is_first: false }) && is_any(&["FUNCTION"]) {

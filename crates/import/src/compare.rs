@@ -185,7 +185,7 @@ impl Comparison {
             };
             for code in self.libraries.iter().filter(|code| !has(code)) {
                 let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-                self.differences.add(format!("the library {} differs", Quoted(head)));
+                self.differences.add(format!("the function library {} is missing or different in the cluster", Quoted(head)));
             }
         }
         if self.differences.count > 0 {
@@ -212,8 +212,8 @@ fn difference(db: u64, probe: &Probe, found: &Value) -> String {
     let mut named = names.iter().zip(items(found).iter().zip(items(&probe.expected)));
     let what = probe.what;
     let how = match (found, &probe.expected, named.find(|(_, (one, other))| one != other)) {
-        (Value::Error(why), ..) => format!("the cluster answers {why}"),
-        (Value::Nil, ..) => "the cluster lacks it".to_owned(),
+        (Value::Error(why), ..) => format!("reading the key from the cluster failed: {why}"),
+        (Value::Nil, ..) => "the key is missing from the cluster".to_owned(),
         (Value::Int(found), Value::Int(expected), _) => {
             format!("its {what} is {expected} at the source, {found} in the cluster")
         }

@@ -97,7 +97,7 @@ impl Events {
         let listening = Arc::clone(&events);
         board.spawn("events", move || {
             listening.listen(&mut connection, &shard).map_err(|halt| match halt {
-                Halt::Broken(why) => Halt::Spoiled(format!("{why}; events are lost")),
+                Halt::Broken(why) => Halt::Spoiled(format!("{why}; keyspace events are lost")),
                 other => other,
             })
         });
@@ -136,7 +136,7 @@ impl Events {
     }
 
     pub(crate) fn add_stream(&self, key: (u64, &[u8])) -> Outcome<()> {
-        let why = || Halt::Spoiled("it has too many streams for --scan with --follow".to_owned());
+        let why = || Halt::Spoiled("the source has too many streams for --scan with --follow".to_owned());
         locked(&self.streams).add(key).then_some(()).ok_or_else(why)
     }
 

@@ -39,7 +39,7 @@ const QUEUED_MAX: usize = 4;
 /// The most characters of a reason that the record keeps.
 const REASON_CHARS_MAX: usize = 500;
 /// Why an import can't go on once some shards let its keys expire.
-const ONLY_ITS_END: &str = "all keys are copied and compared, and only its end was interrupted";
+const ONLY_ITS_END: &str = "all keys were copied and compared, and only the final step was interrupted";
 
 pub(crate) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()
@@ -191,7 +191,8 @@ fn take_over(
     *locked(&board.spool) = Some(spool_of(options, run));
     let is_server = matches!(options.source, Place::Server(_));
     if routes.has_shards() && is_server && status.holds_expiry && !source.holds_expiry() {
-        let why = "the cluster has got its first shard, and can't replay this source's commands";
+        let why = "the cluster became sharded during the import, and can no longer replay this \
+                 source's commands";
         return Err(Halt::Spoiled(why.to_owned()));
     }
     Ok(root)
@@ -300,7 +301,7 @@ fn finish(target: &mut Target, mut chains: Chains) -> Outcome<()> {
 fn discard(target: &mut Target, old: &Record) -> Outcome<()> {
     let (routes, mapping) = (target.routes(), &old.mapping);
     // After a break in the middle, it must not go on without the keys that are gone.
-    let why = || "a --restart has begun to remove its keys".to_owned();
+    let why = || "an earlier --restart began to remove the imported keys".to_owned();
     let root = Chain::take_over(target, routes.root(), old.run, |it| it.spoiled = Some(why()))?;
     let mut chains = Chains::of(target, root, false)?;
     if old.merges {

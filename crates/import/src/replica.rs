@@ -96,7 +96,7 @@ impl<'a> Replica<'a> {
             Position::Commands { offset, .. } => (offset, false),
             Position::Snapshot { base, .. } => (base, true),
             Position::Again => {
-                let why = "its cut-over has ended while keys were copied again";
+                let why = "the cut-over was interrupted while keys were being recopied";
                 return Err(Halt::Spoiled(why.to_owned()));
             }
             _ => {
@@ -194,7 +194,7 @@ impl<'a> Replica<'a> {
                         inexact.note(db, command.args);
                     }
                 },
-                Ok(None) => return Err(Halt::Spoiled("its spool has lost bytes".to_owned())),
+                Ok(None) => return Err(Halt::Spoiled("data is missing from the spool directory".to_owned())),
                 Err(error) => return Err(error.at(offset)),
             }
         }

@@ -27,7 +27,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
     if !mapping.is_whole() && is_any(&["FUNCTION"]) && flushes {
         return Err(unfollowable(args, "it would remove all libraries of the cluster"));
     } else if !mapping.is_whole() && is_any(&["EVAL", "EVALSHA", "FCALL"]) {
-        return Err(unfollowable(args, "a script may name any key, in any database"));
+        return Err(unfollowable(args, "a script can access any key in any database"));
     }
     let is_left_out = |key: &(u64, &[u8])| selection.leaves_out(*key);
     let (written, read) = (commands::written(db, args), commands::read(db, args));
@@ -56,7 +56,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
 /// The failure for a command that no flag lets through.
 pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
     let name = args.at(0).to_ascii_uppercase();
-    Halt::Spoiled(format!("its {} can't be followed: {why}", Quoted(&name)))
+    Halt::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
 }
 
 /// The same for FLUSHALL, FLUSHDB and SWAPDB; `None` for other commands.
@@ -84,7 +84,7 @@ pub(crate) fn of_databases(
             (Some(one), Some(other))
                 if mapping.database(one).and(mapping.database(other)).is_none() =>
             {
-                return Err(unfollowable(args, "--db names only one of its two databases"));
+                return Err(unfollowable(args, "--db selects only one of its two databases"));
             }
             _ => renamed(args, mapping).map_or(Meaning::Same, Meaning::Instead),
         }
@@ -94,7 +94,8 @@ pub(crate) fn of_databases(
     if !matches!(meaning, Meaning::Nothing) && (selection.merges || !mapping.has_whole_databases())
     {
         let why =
-            "with --add-prefix, --match or --merge it would hit the cluster's other keys, too";
+            "with --add-prefix, --match or --merge, the command would also affect the \
+                 cluster's other keys";
         return Err(unfollowable(args, why));
     }
     Ok(Some(meaning))
