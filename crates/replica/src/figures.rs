@@ -43,6 +43,11 @@ impl Replica {
         self.catching_up.findings(self.now())
     }
 
+    /// On the leader: the number of consecutive snapshot transfers to `node` that have failed.
+    pub fn failed_snapshot_transfers(&self, node: quorate_consensus::NodeId) -> u64 {
+        self.sender.failed_transfers(node)
+    }
+
     fn trouble(&self) -> Option<String> {
         let doubtful = self.divergence.trouble().map(str::to_owned);
         let closed = || self.availability.closed_to_clients.clone();

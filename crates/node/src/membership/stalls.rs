@@ -13,6 +13,8 @@ use crate::health::gossip::{Gossip, NO_SPACE};
 /// A member that is missing committed entries counts as stalled if it acknowledges no entry for
 /// this long.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// After this many consecutive failures, a snapshot transfer no longer counts as progress.
+const FAILED_TRANSFERS_MAX: u64 = 3;
 
 /// The leader's view of the members' replication progress.
 #[derive(Debug, Default)]
@@ -53,9 +55,9 @@ impl Stalls {
                 gossip.disk_delay(node) >= NO_SPACE
             };
             // A snapshot transfer can be slow, so a member that needs a snapshot counts as
-            // progressing unless its disk hangs.
+            // progressing unless its disk hangs or its transfers keep failing.
             let needs_snapshot = progress.snapshot || !group.reaches_back_to(progress.needs_after);
-            let is_excused = needs_snapshot && gossip.disk_delay(node) < STALLED_AFTER;
+            let is_excused = needs_snapshot && gossip.disk_delay(node) < STALLED_AFTER && replica.failed_snapshot_transfers(node) < FAILED_TRANSFERS_MAX;
             let mut waited = Duration::ZERO;
             if progress.matched < replica.applied() && !is_excused {
                 if let Some((matched, time)) = before.waiting.get(&node)

@@ -81,6 +81,8 @@ pub(super) struct Failure {
     /// The reason to show to operators. `None` after a single broken transfer, which needs no
     /// action.
     pub(super) why: Option<String>,
+    /// How many transfers were interrupted, or rejected by the member.
+    failed_transfers: u64,
 }
 
 #[derive(Default)]
@@ -101,6 +103,10 @@ impl SnapshotSender {
         self.failures.clear();
     }
 
+    pub(crate) fn failed_transfers(&self, node: NodeId) -> u64 {
+        self.failures.get(&node).map_or(0, |failure| failure.failed_transfers)
+    }
+
     pub(super) fn is_sending_to(&self, node: NodeId) -> bool {
         self.sending.iter().any(|sending| sending.to == node)
     }
@@ -119,7 +125,7 @@ impl SnapshotSender {
         self.sending.retain(|sending| sending.to != to);
         self.refused.retain(|(node, _)| *node != to);
         self.refused.push((to, on.now() + REFUSED_PAUSE));
-        self.failures.insert(to, Failure { why: Some(why) });
+        self.failures.entry(to).or_default().why = Some(why);
     }
 
     /// On each tick: gives up transfers that are stuck, and reports refusals to Raft after a pause.
@@ -296,7 +302,7 @@ impl SnapshotSender {
                 size::rounded(broken.window.end())
             ));
         };
-        self.failures.entry(node).and_modify(again).or_default();
+        self.failures.entry(node).and_modify(again).or_default().failed_transfers += 1;
         if let Some(group) = &mut on.group {
             group.snapshot_sent(node, false);
             // The whole snapshot may have arrived, and skipped the entry that confirms removals.
@@ -330,6 +336,7 @@ impl SnapshotSender {
         if !arrived {
             let why = ended.refusal.unwrap_or_else(|| "its log says why".to_owned());
             self.give_up(on, from, format!("it has not taken its last snapshot: {why}"));
+            self.failures.entry(from).or_default().failed_transfers += 1;
             return durability.check(on);
         }
         self.failures.remove(&from);

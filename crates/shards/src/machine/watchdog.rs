@@ -11,6 +11,8 @@ use quorate_env::Mono;
 use super::overview::ClusterOverview;
 
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
+/// After this many restarts, a snapshot transfer only progresses by exceeding its best attempt.
+const RESTARTS_MAX: u64 = 3;
 
 /// Identifies one transfer of a shard's data to a target node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +31,34 @@ struct Sample {
     missing: u64,
     /// The bytes that the target node has received so far of all its incoming shard snapshots.
     arriving_bytes: u64,
+    /// The highest value of `arriving_bytes` so far.
+    peak_bytes: u64,
+    /// How often `arriving_bytes` has decreased.
+    restarts: u64,
     progressed_at: Mono,
+}
+
+impl Sample {
+    fn first(now: Mono) -> Self {
+        Self { missing: u64::MAX, arriving_bytes: 0, peak_bytes: 0, restarts: 0, progressed_at: now }
+    }
+
+    fn update(&mut self, missing: u64, arriving_bytes: u64, now: Mono) {
+        if arriving_bytes < self.arriving_bytes {
+            self.restarts += 1;
+        }
+        let is_receiving = if self.restarts < RESTARTS_MAX {
+            arriving_bytes != self.arriving_bytes
+        } else {
+            arriving_bytes > self.peak_bytes
+        };
+        if is_receiving || missing == 0 || missing < self.missing {
+            self.progressed_at = now;
+        }
+        self.missing = missing;
+        self.arriving_bytes = arriving_bytes;
+        self.peak_bytes = self.peak_bytes.max(arriving_bytes);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -44,11 +73,9 @@ impl Watchdog {
             let missing = missing.unwrap_or(u64::MAX);
             let load = overview.table.loads.get(&transfer.target);
             let arriving_bytes = load.map_or(0, |load| load.arriving_bytes);
-            let unchanged = before.get(&transfer).filter(|last| {
-                missing > 0 && missing >= last.missing && arriving_bytes == last.arriving_bytes
-            });
-            let progressed_at = unchanged.map_or(now, |last| last.progressed_at);
-            self.0.insert(transfer, Sample { missing, arriving_bytes, progressed_at });
+            let mut sample = before.get(&transfer).copied().unwrap_or(Sample::first(now));
+            sample.update(missing, arriving_bytes, now);
+            self.0.insert(transfer, sample);
         }
         let (Transfer { shard, target, .. }, _) =
             self.0.iter().find(|(_, sample)| now.since(sample.progressed_at) >= BLOCKED_AFTER)?;
@@ -80,4 +107,21 @@ fn transfers(overview: &ClusterOverview) -> Vec<(Transfer, Option<u64>)> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_keeps_restarting_stops_counting_as_progress() {
+        let second = |second| Mono(Duration::from_secs(second));
+        let mut sample = Sample::first(second(0));
+        for time in 1..100 {
+            sample.update(u64::MAX, time % 10, second(time));
+        }
+        assert_eq!(sample.progressed_at, second(29));
+        sample.update(u64::MAX, 10, second(100));
+        assert_eq!(sample.progressed_at, second(100));
+    }
 }

@@ -149,3 +149,33 @@ fn the_shards_keep_their_majority_if_the_spare_dies_when_it_gets_its_vote() {
         expect_writes(&mut sim, layout);
     }
 }
+
+/// n3 runs nearly all the time, but always restarts before its snapshot has arrived.
+#[test]
+fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
+    for (restarts, expected) in [(false, "n3"), (true, "n4")] {
+        let mut sim = in_zones(1, 1, |_| (), |_, config| {
+            config.pace.tick = Duration::from_millis(50);
+            config.entries_kept = 4;
+            config.snapshot_log_bytes = 64 * 1024;
+        });
+        sim.stop(3, Kill::Process);
+        let value = "v".repeat(32 * 1024);
+        for write in 0..1024 {
+            assert_eq!(sim.ask(1, &["SET", &format!("k{}", write % 256), &value]).0, ok());
+        }
+        sim.run_for(30 * SECOND);
+        sim.world.wire().set_rate(sim.host(1), sim.host(3), Some(128 * 1024));
+        sim.start(3);
+        assert_eq!(order(&mut sim, "POLICY replace-after 6s"), ok());
+        join(&mut sim, 4);
+        for _ in 0..6 {
+            sim.run_for(15 * SECOND);
+            if restarts {
+                sim.stop(3, Kill::Process);
+                sim.start(3);
+            }
+        }
+        assert_eq!(voters(&sim), ["n1", "n2", expected]);
+    }
+}
