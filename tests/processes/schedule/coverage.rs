@@ -96,3 +96,25 @@ fn replacing_all_nodes_that_have_backup_settings_raises_alarms_until_one_has_the
         wait_for_no_alarm(&cluster, second, kind);
     }
 }
+
+#[test]
+fn rebuilding_the_only_node_with_backup_settings_under_its_name_raises_an_alarm() {
+    let mut cluster = Cluster::empty(&[]);
+    let place = cluster.dir().join("place").display().to_string();
+    cluster.add_with_flags(JoinMode::Bootstrap, &flags(&place));
+    archived(&cluster, 0);
+    let [second, _] = [(); 2].map(|()| cluster.add(JoinMode::Join));
+    cluster.wait_for_voters(3);
+    cluster.kill(&[0]);
+    wait_for_alarm(&cluster, second, "backup-overdue", "no reachable member has backup-to");
+    done(&["member", "remove", "n1", "--addr", cluster.addr(second)]);
+    cluster.recipe_mut(0).data_dir = cluster.dir().join("rebuilt");
+    cluster.recipe_mut(0).flags = vec!["--join".to_owned(), cluster.addr(second).to_owned()];
+    cluster.restart(0);
+    cluster.wait_for_voters(3);
+    let rejoined = std::time::Instant::now();
+    until("the alarm outlasts several checks", 2 * LONG, || {
+        assert!(!alarms(&cluster, second, "backup-overdue")?.is_empty(), "the alarm has ended");
+        if rejoined.elapsed().as_secs() >= 10 { Ok(()) } else { Err("too early".to_owned()) }
+    });
+}

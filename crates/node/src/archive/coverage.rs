@@ -50,6 +50,9 @@ pub(crate) struct Coverage {
     lapses: Vec<Lapse>,
     /// The names of the nodes that hold unarchived shards.
     holders: Vec<String>,
+    /// The time of the last backup, and the Raft ID that its creator had when this node learned of
+    /// the backup. A node that is rebuilt under the same name receives a new ID.
+    creator: Option<(u64, NodeId)>,
     next_check: Mono,
 }
 
@@ -91,9 +94,17 @@ impl Coverage {
         self.holders.dedup();
     }
 
-    fn find_lapses(&self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
+    fn find_lapses(&mut self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
+        let history = local.backup_history(replica);
+        if let Some(last) = &history.last
+            && self.creator.is_none_or(|(at_ms, _)| at_ms != last.at_ms)
+        {
+            // ID 0 belongs to no member.
+            let node = replica.members().by_name(&last.by).map_or(NodeId(0), |(node, _)| node);
+            self.creator = Some((last.at_ms, node));
+        }
         if self.location(replica).is_none() {
-            return self.find_abandoned(&local.backup_history(replica), replica);
+            return self.find_abandoned(&history, replica);
         }
         // A shard without a leader accepts no writes, and has an alarm of its own.
         let is_unarchived = |row: &Row| {
@@ -110,8 +121,7 @@ impl Coverage {
     fn find_abandoned(&self, history: &History, replica: &Replica) -> Vec<Lapse> {
         let Some(last) = &history.last else { return Vec::new() };
         let age_ms = replica.keyspace().timestamp_ms().saturating_sub(last.at_ms);
-        let maker = replica.members().by_name(&last.by);
-        if maker.is_some_and(|(node, _)| is_present(replica, node))
+        if self.creator.is_some_and(|(_, node)| is_present(replica, node))
             || Duration::from_millis(age_ms) > EXPECTED_FOR
         {
             return Vec::new();
