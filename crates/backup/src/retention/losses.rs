@@ -103,17 +103,28 @@ impl Search<'_> {
     /// missing more than a tenth of the keys, and it or a later one more than half.
     fn loss_at_start<'a>(&mut self, window: Backups<'a>) -> io::Result<Option<Loss<'a>>> {
         let Some((_, first)) = window.first() else { return Ok(None) };
-        let Some(before) = self.keys(first)? else { return Ok(None) };
+        let before = self.keys(first)?;
+        let mut is_declining = false;
         for (position, (_, file)) in window.iter().enumerate().skip(1) {
-            let Some(after) = self.keys(file)? else { continue };
+            let loss = |keys| window.get(..=position).map(|backups| Loss { backups, keys });
+            let Some((before, after)) = before.zip(self.keys(file)?) else {
+                // One of the files is damaged or needs another key, so compare their sizes instead.
+                if file.bytes < first.bytes / 2 {
+                    return Ok(loss(before.map_or(0, |counts| counts.keys)));
+                }
+                continue;
+            };
             if let Some(keys) = lost_keys(before, after, 2) {
-                return Ok(window.get(..=position).map(|backups| Loss { backups, keys }));
+                return Ok(loss(keys));
             }
-            if lost_keys(before, after, 10).is_none() {
+            is_declining = lost_keys(before, after, 10).is_some();
+            if !is_declining {
                 break;
             }
         }
-        Ok(None)
+        // Backups that do not exist yet may show that this decline is a large loss.
+        let is_undecided = is_declining && window.len() <= STEPS_MAX;
+        Ok(is_undecided.then_some(Loss { backups: window, keys: 0 }))
     }
 }
 
@@ -173,6 +184,44 @@ mod tests {
     fn a_queue_that_fills_and_drains_keeps_few_backups_and_hides_no_larger_loss() {
         let kept = protected(150, |hour| Ok(plain(if hour == 51 { 999 } else { hour % 2 * 10 })));
         assert!(kept.len() == 4 * LOSSES_MAX && kept.contains(&51), "{kept:?}");
+    }
+
+    /// Tries every history of six backups with four sizes, every small `backup-keep`, and every
+    /// choice of one file that cannot be decoded.
+    #[test]
+    fn the_backup_before_the_first_loss_survives_a_short_retention_and_one_unreadable_file() {
+        for history in 0..4_usize.pow(5) {
+            let later = (0..5).map(|step| [100, 75, 55, 0][(history >> (2 * step)) % 4]);
+            let sizes = Vec::from_iter([100].into_iter().chain(later));
+            let mut decline = sizes[1..=STEPS_MAX].iter().take_while(|size| **size < 90);
+            let Some(steps) = decline.position(|size| *size < 50) else { continue };
+            for keep in 1..=STEPS_MAX {
+                // Sizes alone only reveal a loss that is complete when the backup is due to expire.
+                let unreadable = (0..6).filter(|_| steps < keep).map(Some).chain([None]);
+                for unreadable in unreadable {
+                    let oldest = oldest_remaining(&sizes, keep, unreadable);
+                    assert_eq!(oldest, 0, "{sizes:?}, keep {keep}, unreadable {unreadable:?}");
+                }
+            }
+        }
+    }
+
+    /// Makes one backup of each size, with one key per byte, and returns the oldest remaining hour.
+    fn oldest_remaining(sizes: &[u64], keep: usize, unreadable: Option<u64>) -> u64 {
+        let count = |file: &File| {
+            let is_readable = file.name.parse().ok() != unreadable;
+            Ok(is_readable.then_some(plain(file.bytes)))
+        };
+        let mut backups = Vec::new();
+        for (hour, &bytes) in (0..).zip(sizes) {
+            let at_ms = hour * HOUR_MS;
+            let name = Name { at_ms, index: hour, cluster: "aa".to_owned(), shards: 0 };
+            backups.push((name, File { name: hour.to_string(), bytes }));
+            let mut surplus = backups.iter().rev().skip(keep).map(|it| it.1.clone()).collect();
+            protect(Duration::from_hours(WEEK), (&backups, at_ms), &mut surplus, &count).unwrap();
+            backups.retain(|(_, file)| !surplus.contains(file));
+        }
+        backups[0].0.index
     }
 
     #[test]
