@@ -33,6 +33,8 @@ struct MemoryCheck {
     data_bytes: u64,
     /// True if the joining node will become a voter, and false for a permanent learner or a spare.
     will_vote: bool,
+    /// True if the joining node has the name of a member whose memory limit the leader does not know.
+    rebuilds_unknown_member: bool,
 }
 
 impl MemoryCheck {
@@ -60,6 +62,7 @@ impl MemoryCheck {
             configured_limit: machines.settings.memory_limit(),
             data_bytes: replica.keyspace().used_bytes().saturating_add(shards_bytes.unwrap_or(0)),
             will_vote: !info.learner && (has_vacancy || info.replaces.0 != 0),
+            rebuilds_unknown_member: members.by_name(&info.name).is_some_and(|(node, _)| !health.gossip.has_reported(node)),
         })
     }
 
@@ -73,8 +76,11 @@ impl MemoryCheck {
         let is_forming = self.will_vote
             && self.configured_limit.is_none()
             && self.data_bytes <= self.node_limit / NEARLY_EMPTY_DIVISOR;
-        let required = self.required_limit();
-        is_forming || self.node_limit >= required - required / TOLERANCE_DIVISOR
+        // A member that has lost its disk may have had the lowest limit all along.
+        let is_rebuilding = self.rebuilds_unknown_member
+            && self.configured_limit.is_none()
+            && is_at_least(self.node_limit, self.data_bytes);
+        is_forming || is_rebuilding || is_at_least(self.node_limit, self.required_limit())
     }
 
     /// The memory limit that a joining node must have. The configured cluster-wide limit applies
@@ -95,21 +101,41 @@ impl MemoryCheck {
                  memory, or start it with the disk engine and an empty directory"
             );
         }
-        let advice = if self.configured_limit == Some(self.node_limit) {
-            format!(
-                "New members adopt the cluster-wide value, which the present members override; run \
-                 `quorate config set max-memory {needed}`"
-            )
-        } else {
-            format!(
-                "Give {name} a max-memory of {needed} on a machine with enough memory, or lower \
-                 the limit first with `quorate config set max-memory {own}`"
-            )
-        };
         format!(
             "{name} would lower the cluster's max-memory from {needed} to {own}, which can evict \
-             keys or refuse writes. {advice}"
+             keys or refuse writes. Start {name} with a max-memory of {needed} on a host with \
+             enough memory, or lower the limit first with `quorate config set max-memory {own}`"
         )
+    }
+}
+
+/// Compares two sizes with the tolerance of [`TOLERANCE_DIVISOR`].
+fn is_at_least(limit: u64, required: u64) -> bool {
+    limit >= required - required / TOLERANCE_DIVISOR
+}
+
+/// Applies the rule for joining nodes to a member that adopts a cluster-wide update by gossip. The
+/// member must not lower its limit below the limits of all members that have processed the update,
+/// because those members may have overridden the value since, and the data may have outgrown it.
+pub(crate) fn check_adoption(driver: &Driver, limit: u64) -> Result<(), String> {
+    let Driver { replica, health, .. } = driver;
+    let own = replica.own_memory_limit();
+    let uses_disk_engine = own == u64::MAX;
+    let is_alone = replica.members().iter().map(|(node, _)| node).eq([replica.node()]);
+    if limit >= own || uses_disk_engine || is_alone {
+        return Ok(());
+    }
+    match health.gossip.smallest_memory_of_others() {
+        None => Err("no other member has reported a current max-memory yet".to_owned()),
+        Some(others) if others == u64::MAX || is_at_least(limit, others) => Ok(()),
+        Some(others) => {
+            let others = size::show(others);
+            Err(format!(
+                "this node would lower the cluster's max-memory from {others} to {}; run `quorate \
+                 config set max-memory {others}`",
+                size::show(limit)
+            ))
+        }
     }
 }
 
@@ -124,6 +150,8 @@ pub(crate) async fn refusal(
     let Some(mut join) = MemoryCheck::of(&driver.borrow(), info) else { return Ok(None) };
     if let Some(limit) = join.configured_limit
         && limit != join.node_limit
+        // `check_adoption` keeps a node from lowering its limit below that of the cluster.
+        && (join.cluster_limit == u64::MAX || is_at_least(limit, join.cluster_limit))
         && limit <= ask_capacity(driver, &info.peer_addr).await?
     {
         join.node_limit = limit;
@@ -153,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_voter_of_a_nearly_empty_cluster_may_lower_the_limit() {
+    fn only_a_rebuilt_member_or_a_voter_of_a_nearly_empty_cluster_may_lower_the_limit() {
         let forming = MemoryCheck {
             node_limit: 800,
             cluster_limit: 6400,
@@ -161,9 +189,13 @@ mod tests {
             configured_limit: None,
             data_bytes: 50,
             will_vote: true,
+            rebuilds_unknown_member: false,
         };
+        let rebuilding = MemoryCheck { rebuilds_unknown_member: true, ..forming };
         for (join, is_allowed) in [
             (forming, true),
+            (MemoryCheck { data_bytes: 800, ..rebuilding }, true),
+            (MemoryCheck { data_bytes: 900, ..rebuilding }, false),
             (MemoryCheck { data_bytes: 51, ..forming }, false),
             (MemoryCheck { will_vote: false, ..forming }, false),
             (MemoryCheck { configured_limit: Some(6400), ..forming }, false),

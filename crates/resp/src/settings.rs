@@ -76,6 +76,7 @@ pub(crate) fn flag_for(name: &str) -> Option<&'static str> {
         "backup-keep",
         "backup-keep-daily",
         "backup-keep-weekly",
+        "backup-keep-before-loss",
         "backup-max-age",
         "archive-every",
     ];

@@ -85,7 +85,7 @@ fn a_node_with_less_memory_joins_only_after_the_operator_lowers_the_limit() {
 }
 
 #[test]
-fn a_new_member_does_not_adopt_a_value_that_all_members_have_replaced_in_their_flags() {
+fn a_new_member_does_not_adopt_a_limit_that_all_members_have_raised_in_their_flags() {
     let mut cluster = Cluster::with_flags(1, &["--max-memory", "8mb"]);
     done(&cluster, 0, &["config", "set", "max-memory", "16mb"]);
     done(&cluster, 0, &["config", "set", "timeout", "600"]);
@@ -94,6 +94,22 @@ fn a_new_member_does_not_adopt_a_value_that_all_members_have_replaced_in_their_f
     cluster.add_with_flags(JoinMode::Join, &["--max-memory", "32mb"]);
     wait_for_values(&cluster, "timeout", &["600"; 2]);
     wait_for_values(&cluster, "max-memory", &["32mb"; 2]);
+}
+
+#[test]
+fn a_returning_member_evicts_nothing_after_a_reset_to_its_small_limit() {
+    let mut cluster = cache("64mb", &[]);
+    done(&cluster, 0, &["config", "set", "max-memory", "96mb"]);
+    let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "8mb"]);
+    wait_for_values(&cluster, "max-memory", &["96mb"; 4]);
+    cluster.kill(&[small]);
+    fill(&cluster);
+    run(&cluster, 0, &["config", "reset", "max-memory"]);
+    cluster.restart(small);
+    cluster.wait_for_log(small, "`config reset max-memory` is not applied here");
+    cluster.restart_after_kill(small);
+    wait_for_values(&cluster, "max-memory", &["64mb", "64mb", "64mb", "96mb"]);
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), KEYS);
 }
 
 #[test]

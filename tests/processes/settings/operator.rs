@@ -16,15 +16,18 @@ const NODES: usize = 5;
 /// The settings to change, and the unit of their values.
 const SETTINGS: [(&str, &str); 4] =
     [("max-memory", "mb"), ("history-size", "mb"), ("max-connections", ""), ("timeout", "")];
+/// The setting that the operator copies into the flags.
+const COPIED: &str = "busy-reply-threshold";
 
 type Operation = (&'static str, fn(&mut Operator));
 
-const OPERATIONS: [Operation; 13] = [
+const OPERATIONS: [Operation; 14] = [
     ("set", Operator::set),
     ("set", Operator::set),
     ("reset", Operator::reset),
     ("set on one member", Operator::set_on_one_member),
     ("set without a majority", Operator::set_without_majority),
+    ("copy a value into the flags", Operator::copy_into_flags),
     ("join", Operator::join),
     ("remove", Operator::remove),
     ("crash", Operator::crash),
@@ -117,6 +120,18 @@ impl Operator {
         self.set();
         self.cluster.restart_after_kill(survivor);
         others.into_iter().for_each(|node| self.cluster.restart(node));
+    }
+
+    /// Sets a value while a member is down, and then adds it to the flags of the running members.
+    /// No other operation changes this setting, because a reset would not restore its default.
+    fn copy_into_flags(&mut self) {
+        self.begin_absence();
+        let value = format!("{}s", 6 + self.random.below(50));
+        self.change_everywhere(COPIED, Some(value.clone()));
+        for node in self.cluster.running() {
+            self.cluster.recipe_mut(node).set(&[&format!("--{COPIED}"), &value]);
+            self.cluster.restart_after_kill(node);
+        }
     }
 
     fn join(&mut self) {
@@ -227,7 +242,7 @@ impl Operator {
         let reply = http::get(self.cluster.addr(node), "/v1/settings");
         let reply = reply.map_err(|error| error.to_string())?.json();
         let settings = reply["settings"].as_array().ok_or_else(|| reply.to_string())?;
-        for (name, _) in SETTINGS {
+        for name in SETTINGS.map(|(name, _)| name).into_iter().chain([COPIED]) {
             let found = settings.iter().find(|setting| setting["name"] == name).unwrap();
             let expected = self.overrides.get(&(node, name)).or(self.values.get(name));
             let matches = match expected {

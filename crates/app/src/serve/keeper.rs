@@ -62,6 +62,8 @@ pub(crate) struct Keeper {
     cluster_wide_on_disk: ClusterWide,
     /// When to retry writing the files. `None` while they are up to date.
     retry_store_at: Option<Mono>,
+    /// When to retry the refused cluster-wide updates.
+    retry_adopt_at: Option<Mono>,
 }
 
 /// What the task handles next.
@@ -172,6 +174,7 @@ impl Keeper {
             updates: running.node.cluster_settings(),
             cluster_wide_on_disk: sources.cluster_wide.clone(),
             retry_store_at: None,
+            retry_adopt_at: None,
             sources,
             running,
             dir,
@@ -221,8 +224,9 @@ impl Keeper {
 
     async fn next_event(&mut self, questions: &mut mpsc::Receiver<Question>) -> Option<Event> {
         let clock = &self.running.env.clock;
-        let mut retry =
-            self.retry_store_at.map(|at| clock.sleep(at.0.saturating_sub(clock.now().0)));
+        let timer = |at: Mono| clock.sleep(at.0.saturating_sub(clock.now().0));
+        let mut retry_store = self.retry_store_at.map(timer);
+        let mut retry_adopt = self.retry_adopt_at.map(timer);
         let mut updated = pin!(self.updates.changed());
         poll_fn(|cx| {
             if self.sources.hangups.poll_recv(cx) == Poll::Ready(Some(())) {
@@ -231,7 +235,10 @@ impl Keeper {
             if let Poll::Ready(result) = updated.as_mut().poll(cx) {
                 return Poll::Ready(result.is_ok().then_some(Event::Updates));
             }
-            if retry.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            if retry_adopt.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+                return Poll::Ready(Some(Event::Updates));
+            }
+            if retry_store.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
                 return Poll::Ready(Some(Event::RetryStore));
             }
             questions.poll_recv(cx).map(|question| question.map(Event::Question))
@@ -300,6 +307,9 @@ impl Keeper {
             (stored.with(name, text.as_deref(), base), Effect::Config(name.clone(), value))
         };
         self.running.check(&effect, changing.is_forced)?;
+        if let (Effect::Memory(bytes), Origin::Member) = (&effect, origin) {
+            self.running.node.check_adopted_memory_limit(*bytes)?;
+        }
         if !changing.is_check {
             self.running.apply(effect).map_err(refused)?;
             self.sources.stored = stored;

@@ -1,6 +1,6 @@
 //! Records in the data directory which cluster-wide setting updates a node has processed.
 //!
-//! The effective values are in [`Stored`]. This record ensures that the node applies each update
+//! The effective values are in `Stored`. This record ensures that the node applies each update
 //! only once, so an old update cannot undo a later change that was made on this node alone.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use quorate_node::cluster_settings::{SETTINGS_MAX, Update, Updates};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
-use crate::settings::stored::{Stored, read_json, write_json};
+use crate::settings::stored::{read_json, write_json};
 
 const FILE: &str = "cluster-settings.json";
 
@@ -62,6 +62,11 @@ impl ClusterWide {
         self.0.get(name).filter(|entry| entry.refusal.is_none()).map_or(0, |entry| entry.version)
     }
 
+    /// True if this node could not apply the last update of `name`.
+    pub(crate) fn is_refused(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|entry| entry.refusal.is_some())
+    }
+
     pub(crate) fn highest_version(&self) -> u64 {
         self.0.values().map(|entry| entry.version).max().unwrap_or(0)
     }
@@ -94,14 +99,10 @@ impl ClusterWide {
         pending
     }
 
-    /// Returns the updates to send to other members. A value that this node's own configuration has
-    /// since replaced is omitted, so that new members don't adopt a value that no member uses.
-    pub(crate) fn published(&self, stored: &Stored) -> Updates {
-        let current = self.0.iter().filter(|(name, entry)| {
-            let was_applied = entry.value.is_some() && entry.refusal.is_none();
-            let is_replaced = was_applied && stored.get(name).is_none();
-            entry.version != BEFORE_JOINING && !is_replaced
-        });
+    /// Returns the updates to send to other members. An update is never withdrawn, even if this node
+    /// overrides it: a member that has missed the update would then enforce an older value.
+    pub(crate) fn published(&self) -> Updates {
+        let current = self.0.iter().filter(|(_, entry)| entry.version != BEFORE_JOINING);
         current.map(|(name, entry)| (name.clone(), entry.update())).collect()
     }
 

@@ -175,7 +175,17 @@ impl Gossip {
     /// applies to the whole group, because every follower must be able to apply the accepted
     /// writes.
     pub(crate) fn smallest_memory(&self, own: u64) -> u64 {
-        self.with_current_limit().map(|(_, last)| last.report.max_memory_bytes).fold(own, u64::min)
+        self.smallest_memory_of_others().map_or(own, |others| others.min(own))
+    }
+
+    /// The lowest memory limit of the other members, or `None` if none has reported a current limit.
+    pub(crate) fn smallest_memory_of_others(&self) -> Option<u64> {
+        self.with_current_limit().map(|(_, last)| last.report.max_memory_bytes).min()
+    }
+
+    /// True if `node` has sent a health report since this node started.
+    pub(crate) fn has_reported(&self, node: NodeId) -> bool {
+        self.last_reports.contains_key(&node)
     }
 
     /// The latest health report of each member, omitting members whose reported memory limit

@@ -26,6 +26,15 @@ impl Node {
         self.driver.borrow().health.gossip.machines.settings.subscribe()
     }
 
+    /// Checks that this node can adopt a cluster-wide update that sets its memory limit to `bytes`.
+    ///
+    /// # Errors
+    /// The new limit would lower the limit of the whole cluster, or that is not known yet.
+    #[doc(hidden)]
+    pub fn check_adopted_memory_limit(&self, bytes: u64) -> Result<(), String> {
+        crate::join_memory::check_adoption(&self.driver.borrow(), bytes)
+    }
+
     /// Changes this node's memory limit, above which writes that add data are rejected. The other
     /// members enforce the smallest limit that any member reports.
     pub fn limit_memory(&self, bytes: u64) {

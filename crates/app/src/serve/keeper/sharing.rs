@@ -1,5 +1,7 @@
 //! Adopts cluster-wide setting updates from other members, and publishes this node's updates.
 
+use std::time::Duration;
+
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_http::settings::Changing;
 use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
@@ -10,6 +12,8 @@ use crate::settings::cluster_wide::BEFORE_JOINING;
 /// How far a request may advance the version: a century in milliseconds. That tolerates a wrong
 /// clock, but prevents a version so high that no later change could exceed it.
 const VERSION_STEP_MAX: u64 = 100 * 365 * 86_400_000;
+/// How often a node retries a cluster-wide memory limit that it has refused.
+const ADOPT_PAUSE: Duration = Duration::from_secs(5);
 
 impl Keeper {
     /// The version for the next cluster-wide change, or `None` outside a cluster. The wall clock
@@ -58,7 +62,7 @@ impl Keeper {
     pub(super) fn publish(&self) {
         let cluster_wide = &self.sources.cluster_wide;
         self.running.node.publish_settings(Publication {
-            updates: cluster_wide.published(&self.sources.stored),
+            updates: cluster_wide.published(),
             // The data may have outgrown the limit of a member that refuses the update.
             limit_version: cluster_wide.applied_version(MAX_MEMORY),
             memory_capacity_bytes: self.running.memory_capacity_bytes,
@@ -82,6 +86,9 @@ impl Keeper {
         }
         self.publish();
         self.store().await;
+        // Whether this node may adopt a memory limit depends on the other members' current limits.
+        let is_refused = self.sources.cluster_wide.is_refused(MAX_MEMORY);
+        self.retry_adopt_at = is_refused.then(|| self.running.env.clock.now() + ADOPT_PAUSE);
     }
 
     async fn adopt(&mut self, name: &str, update: Update) {
