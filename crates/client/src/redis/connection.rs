@@ -105,6 +105,7 @@ impl Endpoint {
             _ if advice.contains("QUORATE_TLS") => {
                 format!("{text}; to connect without TLS, use redis:// instead of rediss://")
             }
+            _ if advice.contains("--tls ") => format!("{text}; use rediss:// instead of redis://"),
             _ if advice.is_empty() && (text.contains("closed") || text.contains("reset")) => {
                 format!("{text}; if the server requires TLS, use rediss://")
             }
