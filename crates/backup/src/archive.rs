@@ -10,8 +10,9 @@
 //! target, `verify` replays everything, and `spans` says what can be restored. All go by the names
 //! of the files, which `listing` reads a page at a time.
 //!
-//! With shards, each `group` has such an archive in the same place, and a part in each backup.
-//! One that a split has made since the backup begins with its parent's state: see `forks`.
+//! Each Raft `group` has such an archive in the same location, and a part in each backup. An
+//! unsharded cluster has one group, the root. A shard that a split has created since the backup
+//! begins with its parent's state: see `forks`.
 
 mod clock;
 mod ends;
@@ -42,11 +43,11 @@ pub use self::listing::runs_after;
 pub(crate) use self::reading::contents_of;
 use self::reading::read_entries;
 pub use self::spans::{Span, end_of_all, goes_on_after, spans, spans_with_shards};
-pub use self::state::{Built, state_at};
+pub use self::state::{Built, BuiltCluster, state_at};
 pub use self::target::Target;
 pub use self::time::{exact_time, parse_time};
+pub(crate) use self::upkeep::restorable_with_shards;
 pub use self::upkeep::{prune, restorable};
-pub(crate) use self::upkeep::{prune_shards, restorable_with_shards};
 pub(crate) use self::upload::Uploader;
 pub use self::upload::carry_out;
 pub use self::verify::{Replayed, verify};

@@ -137,10 +137,9 @@ impl Replay {
         self.header
     }
 
-    /// Whose state it is; `None` in a cluster without shards.
-    pub fn shard(&self) -> Option<ShardId> {
-        let catalog = self.machine.catalog();
-        catalog.ownership().map(|it| it.shard).or(catalog.layout().map(|_| ShardId::ROOT))
+    /// The group that this state belongs to. An unsharded cluster has only the root group.
+    pub fn shard(&self) -> ShardId {
+        self.machine.catalog().ownership().map_or(ShardId::ROOT, |it| it.shard)
     }
 
     /// The state.
@@ -165,7 +164,7 @@ impl Replay {
         // Only Valkey's form takes every value.
         let export = Export { target: Target::Valkey, is_functions_only: false };
         let mut file = self.keyspace().rdb_file(export);
-        if self.shard().is_some_and(|shard| shard != ShardId::ROOT) {
+        if self.shard() != ShardId::ROOT {
             file = file.without_libraries();
         }
         loop {

@@ -69,7 +69,7 @@ impl<'a> Entries<'a> {
     /// The place can't be listed, or a file can't be used. After [`ArchiveError::File`], the next
     /// call continues with the next file.
     pub fn read(&mut self) -> Result<Option<Found>, ArchiveError> {
-        self.find().map_err(|error| error.in_group(self.group.shard))
+        self.find().map_err(|error| error.in_group(self.group))
     }
 
     fn find(&mut self) -> Result<Option<Found>, ArchiveError> {

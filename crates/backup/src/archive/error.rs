@@ -3,9 +3,9 @@
 use std::fmt;
 use std::io;
 
-use quorate_api::shards::ShardId;
 use quorate_offline::backup::{BackupError, RestoreError};
 
+use super::Group;
 use crate::{Destination, File};
 
 /// Why an archive does not give what was asked of it. Each text names the place.
@@ -31,8 +31,9 @@ impl ArchiveError {
     }
 
     /// Names the group, if there are several. The error of a backup names its part itself.
-    pub(super) fn in_group(self, shard: Option<ShardId>) -> Self {
-        let Some(group) = shard.map(ShardId::name) else { return self };
+    pub(super) fn in_group(self, group: &Group) -> Self {
+        let Some(shard) = group.label() else { return self };
+        let group = shard.name();
         match self {
             Self::File { name, why } if name.ends_with(super::name::SUFFIX) => {
                 Self::File { name, why: format!("{why} (it is a file of {group})") }

@@ -27,15 +27,14 @@ pub(super) struct Start {
     /// The backup that leads to it.
     pub(super) backup: File,
     pub(super) state: Point,
-    /// `None` in a cluster without shards.
-    shard: Option<ShardId>,
+    shard: ShardId,
     /// That of its parent, if the backup lacks the group.
     parent: Option<Rc<Self>>,
 }
 
 impl Start {
     /// The part of `shard` in `backup`, which has this `state`.
-    pub(super) fn in_backup(backup: &File, shard: Option<ShardId>, state: Point) -> Self {
+    pub(super) fn in_backup(backup: &File, shard: ShardId, state: Point) -> Self {
         Self { backup: backup.clone(), state, shard, parent: None }
     }
 
@@ -52,7 +51,7 @@ impl Start {
                 .load(&self.backup, self.shard, &mut |bytes| tell(Step::Load { bytes, of }));
         };
         let (mut replay, split) = (parent.load(root, backups, tell)?, self.state.index - 1);
-        let (cluster, from) = (cluster_of(root, parent.shard.unwrap_or_default()), parent.state);
+        let (cluster, from) = (cluster_of(root, parent.shard), parent.state);
         // The parent's own replay has compared the digests of these files.
         for (run, file) in way_from(destination, &cluster, from, |it| it.end.index >= split)?.files
         {
@@ -83,19 +82,19 @@ impl Forks {
         if let Some(plan) = replay.just_split().filter(|plan| is_new(plan.number)) {
             let (split, parent) = (point_of(&replay.header()), Some(Rc::new(start.clone())));
             let (backup, state) = (start.backup.clone(), Point { index: split.index + 1, ..split });
-            self.0.push((plan.number, Start { backup, state, shard: Some(plan.child), parent }));
+            self.0.push((plan.number, Start { backup, state, shard: plan.child, parent }));
         }
     }
 
     /// Where `shard` begins, if a replay has passed its split.
     pub(super) fn start_of(&self, shard: ShardId) -> Option<Start> {
-        let own = self.0.iter().filter(|(_, start)| start.shard == Some(shard));
+        let own = self.0.iter().filter(|(_, start)| start.shard == shard);
         own.max_by_key(|(number, _)| number).map(|(_, start)| start.clone())
     }
 
     /// The highest number of such a shard; 0 if there is none.
     pub(super) fn highest(&self) -> u16 {
-        self.0.iter().filter_map(|(_, start)| Some(start.shard?.0)).max().unwrap_or(0)
+        self.0.iter().map(|(_, start)| start.shard.0).max().unwrap_or(0)
     }
 }
 

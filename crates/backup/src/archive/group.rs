@@ -14,11 +14,12 @@ use super::spans::end_of;
 use super::{ArchiveError, ends};
 use crate::{Destination, File, Name};
 
-/// A cluster without shards, or the root or a shard of one with them.
+/// The root group or a shard. An unsharded cluster consists of only the root group.
 #[derive(Clone, Debug, Default)]
 pub struct Group {
-    /// `None` in a cluster without shards.
-    pub shard: Option<ShardId>,
+    pub(super) shard: ShardId,
+    /// True if the cluster has other groups besides this one.
+    pub(super) is_sharded: bool,
     /// Its cluster id.
     pub cluster: String,
     /// In the order of the log. The names have this group's cluster and index.
@@ -33,13 +34,18 @@ pub struct Group {
 impl Group {
     /// A shard of the cluster `root`, of which nothing is known.
     pub(super) fn of_shard(root: &str, shard: ShardId) -> Self {
-        Self { shard: Some(shard), cluster: cluster_of(root, shard), ..Self::default() }
+        Self { shard, is_sharded: true, cluster: cluster_of(root, shard), ..Self::default() }
+    }
+
+    /// Identifies the group in messages and JSON. The only group of a cluster has no label.
+    pub fn label(&self) -> Option<ShardId> {
+        self.is_sharded.then_some(self.shard)
     }
 
     /// Forgets a shard's unreadable backups that were made after `at_ms`. Their indexes are only
     /// estimates, and could make them look early enough for a target at that time.
     pub(super) fn ignore_unreadable_after(&mut self, at_ms: u64) {
-        if self.shard.is_some_and(|shard| shard != ShardId::ROOT) {
+        if self.shard != ShardId::ROOT {
             // Names are rounded down to whole seconds.
             self.backups.retain(|(name, file)| {
                 name.at_ms + 1000 <= at_ms || self.states.contains_key(&file.name)
@@ -154,6 +160,7 @@ pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>
     let known = backups.iter().map(|(name, _)| name.shards).fold(with_ends, u16::max);
     let shards = count_shards(destination, cluster, known)?;
     if shards == 0 {
+        // The file names contain the root's indexes, so no backup has to be read.
         return Ok(vec![Group { cluster: cluster.to_owned(), backups, ..Group::default() }]);
     }
     let mut groups = Vec::from_iter((0..=shards).map(ShardId).map(|shard| Group {
@@ -169,7 +176,7 @@ pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>
             // One that can't be read keeps its place, and is reported if it is needed.
             let index = match state {
                 Some(state) => state.index,
-                None if group.shard == Some(ShardId::ROOT) => name.index,
+                None if group.shard == ShardId::ROOT => name.index,
                 None => group.backups.last().map_or(0, |(earlier, _)| earlier.index),
             };
             let cluster = group.cluster.clone();

@@ -133,21 +133,24 @@ impl<'a> Backups<'a> {
     pub(super) fn load(
         &mut self,
         file: &File,
-        shard: Option<ShardId>,
+        shard: ShardId,
         progress: Progress<'_>,
     ) -> Result<Replay, ArchiveError> {
-        let (destination, wanted) = (self.destination, shard.unwrap_or_default());
+        let destination = self.destination;
         let mut load = || {
-            let mut unpacker = match self.open.remove(&file.name).filter(|it| it.shard() < wanted) {
+            let mut unpacker = match self.open.remove(&file.name).filter(|it| it.shard() < shard) {
                 Some(unpacker) => unpacker,
                 None => Unpacker::new(destination.open(file).map_err(BackupError::from)?)?,
             };
-            while unpacker.shard() < wanted && unpacker.next_shard()? {}
+            while unpacker.shard() < shard && unpacker.next_shard()? {}
             let replay = Replay::load(&mut unpacker, self.engine_dir, progress)?;
-            if self.open.len() == OPEN_MAX {
-                self.open.pop_first();
+            let has_more_parts = shard.0 < unpacker.contents().count();
+            if has_more_parts {
+                if self.open.len() == OPEN_MAX {
+                    self.open.pop_first();
+                }
+                self.open.insert(file.name.clone(), unpacker);
             }
-            self.open.extend(shard.map(|_| (file.name.clone(), unpacker)));
             Ok(replay)
         };
         load().map_err(|error| ArchiveError::of_backup(destination, file, error))
@@ -157,7 +160,7 @@ impl<'a> Backups<'a> {
     pub(super) fn digest(
         &mut self,
         file: &File,
-        shard: Option<ShardId>,
+        shard: ShardId,
     ) -> Result<Option<u64>, ArchiveError> {
         if !self.digests.contains_key(&file.name) {
             let input = self.destination.open(file).map_err(|it| BackupError::from(it).into());
@@ -166,7 +169,6 @@ impl<'a> Backups<'a> {
                 digests.map_err(|it| ArchiveError::of_backup(self.destination, file, it))?;
             self.digests.insert(file.name.clone(), digests);
         }
-        let at = usize::from(shard.unwrap_or_default().0);
-        Ok(self.digests.get(&file.name).and_then(|all| all.get(at).copied()))
+        Ok(self.digests.get(&file.name).and_then(|all| all.get(usize::from(shard.0)).copied()))
     }
 }

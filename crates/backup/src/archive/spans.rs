@@ -69,8 +69,8 @@ pub(super) fn common_spans(
     let backups = groups.first().map_or(&[][..], |root| &root.backups);
     // For each shard: the time up to which a backup from before its split leads.
     let mut from_parent = Vec::new();
-    for (group, shard) in groups.iter().zip(0..) {
-        let before = backups.iter().filter(|(name, _)| name.shards < shard);
+    for group in groups {
+        let before = backups.iter().filter(|(name, _)| name.shards < group.shard.0);
         let mut until_ms = before.map(|(name, _)| name.at_ms).max();
         if until_ms.is_some()
             && let Some(first) = chains_after(destination, &group.cluster, 0)?.first()

@@ -21,7 +21,7 @@ use super::target::Aim;
 use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans};
 use crate::{Destination, File, Name};
 
-/// A state that was built, and whose digest is the cluster's.
+/// The rebuilt state of one group. Its digest matches the digest that the cluster recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Built {
     /// Its cluster, its last entry and that one's time.
@@ -36,15 +36,25 @@ pub struct Built {
     pub end: Point,
     /// The slots that it serves.
     pub slots: Slots,
-    /// The same for each shard, shard 1 first. All else is then about the root.
-    pub shards: Vec<Self>,
 }
 
-impl Built {
-    /// The map of its shards; `None` unless each slot has one owner.
-    pub fn map(&self) -> Option<ShardMap> {
-        let map = ShardMap::new(self.shards.iter().map(|it| it.slots.clone()).collect())?;
-        (self.shards.is_empty() == (self.slots.count() > 0)).then_some(map)
+/// The rebuilt states of all groups of a cluster. Each slot belongs to exactly one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BuiltCluster {
+    /// The root group.
+    pub root: Built,
+    /// The other groups, shard 1 first.
+    pub shards: Vec<Built>,
+    /// The slots of each shard.
+    pub map: ShardMap,
+}
+
+impl BuiltCluster {
+    /// Returns `None` unless each slot has exactly one owner.
+    fn new(root: Built, shards: Vec<Built>) -> Option<Self> {
+        let map = ShardMap::new(shards.iter().map(|it| it.slots.clone()).collect())?;
+        let root_has_slots = root.slots.count() > 0;
+        (root_has_slots == shards.is_empty()).then_some(Self { root, shards, map })
     }
 }
 
@@ -61,7 +71,7 @@ pub fn state_at(
     engine_dir: Option<&Path>,
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
-) -> Result<Built, ArchiveError> {
+) -> Result<BuiltCluster, ArchiveError> {
     let mut groups = groups(destination, cluster)?;
     let aim = target.of_groups(destination, &groups)?;
     groups.iter_mut().for_each(|group| group.ignore_unreadable_after(aim.at_ms));
@@ -72,11 +82,11 @@ pub fn state_at(
         error => error,
     };
     let shards = shards_in_backups(&groups, &aim);
-    let search =
-        |group, shard| Search { destination, root: cluster, group, target: aim.of(shard), shards };
-    let ways = groups.iter().zip((0..=shards).map(ShardId)).map(|(group, shard)| {
-        aim.warn_about(shard);
-        search(group, shard).way().map_err(|error| error.in_group(group.shard))
+    let ways = groups.iter().take(usize::from(shards) + 1).map(|group| {
+        aim.warn_about(group.shard);
+        let search =
+            Search { destination, root: cluster, group, target: aim.of(group.shard), shards };
+        search.way().map_err(|error| error.in_group(group))
     });
     let mut ways = ways.collect::<Result<Vec<_>, _>>().map_err(with_times)?.into_iter();
     let (mut backups, mut forks) = (Backups::new(destination, engine_dir), Forks::default());
@@ -98,14 +108,11 @@ pub fn state_at(
             (None, None) => break,
         };
         let built = way.and_then(|way| build(&search, way, (&mut backups, &mut forks), take, tell));
-        all.push(built.map_err(|error| with_times(error.in_group(group.shard)))?);
+        all.push(built.map_err(|error| with_times(error.in_group(group)))?);
     }
     let root = all.remove(0);
-    let built = Built { shards: all, ..root };
     let cause = "the target is in the middle of a split, whose shards do not fit together there";
-    built
-        .map()
-        .map(|_| built)
+    BuiltCluster::new(root, all)
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
 }
 
@@ -113,11 +120,11 @@ pub fn state_at(
 /// Only backups with no more shards are used, so that the replay passes the splits of the others.
 fn shards_in_backups(groups: &[Group], aim: &Aim) -> u16 {
     let is_early = |(name, file): &&(Name, File)| {
-        groups.iter().zip((0..=name.shards).map(ShardId)).all(|(group, shard)| {
+        groups.iter().take(usize::from(name.shards) + 1).all(|group| {
             let own = group.backups.iter().find(|(_, it)| it.name == file.name);
             let points =
                 [own.map(|(name, _)| named_point(name)), group.states.get(&file.name).copied()];
-            points.into_iter().flatten().all(|point| !aim.of(shard).is_before(point))
+            points.into_iter().flatten().all(|point| !aim.of(group.shard).is_before(point))
         })
     };
     let backups = groups.first().map_or(&[][..], |root| &root.backups);
@@ -187,7 +194,7 @@ fn build(
     let (header, digest, slots) =
         taken.expect("the end of the way is the last state that is taken");
     let (backup, entries) = (start.backup.name, header.index.0 - from.index);
-    Ok(Built { header, digest, backup, entries, end, slots, shards: Vec::new() })
+    Ok(Built { header, digest, backup, entries, end, slots })
 }
 
 /// Finds the files for a target by their names, before anything long is read.
@@ -275,7 +282,7 @@ impl<'a> Search<'a> {
                 way.end.index + 1,
                 next - 1
             ),
-            None if group.shard.is_some() => format!(
+            None if group.is_sharded => format!(
                 "its archive in {destination} ends with {last}, and {} does not show that it had \
                  no later write before the target. That file follows the writes within \
                  archive-every while the cluster runs",
@@ -292,7 +299,7 @@ impl<'a> Search<'a> {
     /// The error with this `cause`. Without shards it names the possible targets around the wanted
     /// one.
     fn unreachable(&self, cause: &str) -> ArchiveError {
-        if self.group.shard.is_some() {
+        if self.group.is_sharded {
             return ArchiveError::Unreachable(cause.to_owned());
         }
         let spans = match spans(self.destination, &self.group.cluster) {

@@ -157,7 +157,8 @@ fn around(
     };
     let divided = [Divided::Flush, Divided::Deletion].into_iter().find(|kind| has(&entry, *kind));
     let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    for (group, its) in groups.iter().zip((0..).map(ShardId)) {
+    for group in groups {
+        let its = group.shard;
         let kind = divided.filter(|_| its != shard && its != ShardId::ROOT);
         let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
         if kind == Some(Divided::Flush) && part.is_none() {

@@ -117,7 +117,7 @@ fn a_replay_counts_the_backups_that_no_entries_lead_to() {
     state_at(&place, (cluster, Target::End), None, &mut take, &mut |_| ()).unwrap();
     std::fs::write(dir.path().join(name.to_string()), later).unwrap();
     let counts = || {
-        let replayed = verify(&place, (cluster, 0), None, &mut |_| ()).unwrap();
+        let replayed = verify(&place, (cluster, 0), None, &mut |_| ()).unwrap().remove(0);
         (replayed.backups, replayed.backups_after_end)
     };
     assert_eq!(counts(), (2, 0));

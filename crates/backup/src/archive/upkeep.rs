@@ -23,8 +23,11 @@ fn scheduled(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<(Na
     Ok(backups)
 }
 
-/// Removes the files that end at or before the oldest scheduled backup, the oldest first, while it
-/// `goes_on`. The newest file stays, because it says where the archive ends.
+/// Removes each group's files that end at or before the oldest scheduled backup, the oldest first,
+/// while `goes_on` returns true. The newest file stays, because it says where the archive ends.
+///
+/// If that backup is unreadable, for example with the current keys, the positions of its shards are
+/// unknown, and the shards keep all their files.
 ///
 /// # Errors
 /// The destination failed. Nothing later was removed, so there is no gap.
@@ -34,22 +37,16 @@ pub fn prune(
     goes_on: &dyn Fn() -> bool,
 ) -> io::Result<()> {
     let backups = scheduled(destination, cluster)?;
-    let Some((oldest, _)) = backups.first() else { return Ok(()) };
-    prune_until(destination, cluster, named_point(oldest), goes_on)
-}
-
-/// As [`prune`], for the shards of `cluster`. While the oldest backup can't be read, for example
-/// with the present keys, nobody knows which entries it needs, and all stay.
-pub(crate) fn prune_shards(
-    destination: &dyn Destination,
-    cluster: &str,
-    goes_on: &dyn Fn() -> bool,
-) -> io::Result<()> {
-    let backups = scheduled(destination, cluster)?;
-    let oldest = backups.first().map(|it| if_intact(destination, it)).transpose()?.flatten();
-    let shards = oldest.iter().flat_map(|contents| contents.groups().skip(1));
-    let mut shards = shards.take_while(|_| goes_on());
-    shards.try_for_each(|(id, state)| prune_until(destination, &id.to_string(), state, goes_on))
+    let Some(oldest @ (name, _)) = backups.first() else { return Ok(()) };
+    prune_until(destination, cluster, named_point(name), goes_on)?;
+    if name.shards > 0
+        && let Some(contents) = if_intact(destination, oldest)?
+    {
+        for (id, state) in contents.groups().skip(1).take_while(|_| goes_on()) {
+            prune_until(destination, &id.to_string(), state, goes_on)?;
+        }
+    }
+    Ok(())
 }
 
 fn prune_until(

@@ -20,9 +20,11 @@ const FILES_MAX: usize = 50_000;
 const ANOTHER_DIGEST: &str = "it has another digest than the entries before it lead to. Does a \
                               copy of its cluster use the same place?";
 
-/// What a replay has found to be whole.
+/// The result of replaying one group's archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
+    /// See [`Group::label`].
+    pub label: Option<ShardId>,
     /// The first backup.
     pub from: Point,
     /// The last state, and its digest.
@@ -39,13 +41,11 @@ pub struct Replayed {
     pub entries: u64,
     /// The entries that are missing, up to the next file. The replay went on at the next backup.
     pub gaps: Vec<Gap>,
-    /// The same for each shard, shard 1 first. All else is then about the root.
-    pub shards: Vec<Self>,
 }
 
 /// Replays the archive of `cluster`, from its last backup that was made by `since_ms`, or else from
 /// its first. Backups from before the archive began are left out. The state is in memory, or in the
-/// empty directory `engine_dir`.
+/// empty directory `engine_dir`. Returns one result per group, starting with the root.
 ///
 /// # Errors
 /// [`ArchiveError`]. A gap is none.
@@ -54,15 +54,15 @@ pub fn verify(
     (cluster, since_ms): (&str, u64),
     engine_dir: Option<&Path>,
     tell: Tell<'_>,
-) -> Result<Replayed, ArchiveError> {
-    let (mut reader, mut shards) = (Backups::new(destination, engine_dir), Vec::new());
+) -> Result<Vec<Replayed>, ArchiveError> {
+    let mut reader = Backups::new(destination, engine_dir);
+    let mut results = Vec::new();
     let mut forks = Forks::default();
     for group in groups(destination, cluster)? {
         let replayed = verify_group((cluster, &group, since_ms), (&mut reader, &mut forks), tell);
-        shards.push(replayed.map_err(|error| error.in_group(group.shard))?);
+        results.push(replayed.map_err(|error| error.in_group(&group))?);
     }
-    let root = shards.remove(0);
-    Ok(Replayed { shards, ..root })
+    Ok(results)
 }
 
 /// The backups of `group` that a replay passes, unless it begins at a fork.
@@ -84,7 +84,7 @@ fn verify_group(
     tell: Tell<'_>,
 ) -> Result<Replayed, ArchiveError> {
     let (destination, cluster) = (reader.destination, group.cluster.as_str());
-    let mut fork = group.shard.and_then(|shard| forks.start_of(shard));
+    let mut fork = forks.start_of(group.shard);
     let mut backups = VecDeque::from(match fork {
         Some(_) => group.backups.clone(),
         None => backups_since(destination, group, since_ms)?,
@@ -92,14 +92,15 @@ fn verify_group(
     let from = match (&fork, backups.front(), group.shard) {
         (Some(fork), ..) => fork.state,
         (None, Some(first), _) => point_of_backup(destination, first)?,
-        (None, None, Some(ShardId(1..))) => {
+        (None, None, ShardId(1..)) => {
             let why = "no backup has it, and the archive of its parent does not reach the split";
             return Err(ArchiveError::Unreachable(why.to_owned()));
         }
         _ => return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}"))),
     };
     let end = group.end_after(destination, from)?;
-    let (mut all, mut has_ended) = (Replayed { from, ..Replayed::default() }, false);
+    let mut all = Replayed { label: group.label(), from, ..Replayed::default() };
+    let mut has_ended = false;
     loop {
         let start = if let Some(fork) = fork.take() {
             fork
@@ -109,7 +110,7 @@ fn verify_group(
             all.backups_after_end += u64::from(has_ended);
             Start::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
         };
-        if has_ended && group.shard.is_some() {
+        if has_ended && group.is_sharded {
             // Each idle shard would read all parts before its own.
             reader.digest(&start.backup, group.shard)?;
             continue;

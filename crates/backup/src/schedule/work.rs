@@ -186,10 +186,7 @@ pub(super) fn keep_up_archive(
     }
     // This member makes no backup meanwhile, so a long removal goes on after the next one.
     let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
-    let mut pruned = archive::prune(destination, cluster, &goes_on);
-    if !shards.is_empty() {
-        pruned = pruned.and_then(|()| archive::prune_shards(destination, cluster, &goes_on));
-    }
+    let pruned = archive::prune(destination, cluster, &goes_on);
     Ok((Reached { restorable, shards }, pruned))
 }
 

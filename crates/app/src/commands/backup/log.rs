@@ -39,7 +39,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
     for group in &groups {
         let entries = Entries::since(&*destination, group, since_ms);
-        let mut log = Log { shard: group.shard, entries, first: None, next: None, skipped: 0 };
+        let mut log = Log { shard: group.label(), entries, first: None, next: None, skipped: 0 };
         log.advance(&filter)?;
         logs.push(log);
     }

@@ -4,7 +4,6 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::NodeConfig;
-use quorate_api::shards::ShardId;
 use quorate_backup::archive::{self, Built, Gap, Replayed, Target, exact_time};
 use quorate_client::progress;
 use quorate_env::Env;
@@ -34,7 +33,8 @@ pub(super) fn restore(
     // Order matters: the old cluster may have gone on during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node((env, config), ("the replayed state", state.open()?), end)?;
-    let Built { header, digest, ref backup, entries, end, ref shards, .. } = state.built;
+    let Built { header, digest, ref backup, entries, end, .. } = state.built.root;
+    let shards = &state.built.shards;
     let mut facts = vec![
         ("file", place::within(&*destination, backup).into()),
         ("cluster", header.cluster.to_string().into()),
@@ -89,33 +89,27 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
     }
     let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
     let (whose, dir) = ((cluster.as_str(), since_ms), dir.as_ref().map(EngineDir::path));
-    let replayed = archive::verify(&*destination, whose, dir, &mut state::progress())?;
+    let groups = archive::verify(&*destination, whose, dir, &mut state::progress())?;
+    let (root, shards) = groups.split_first().expect("every cluster has a root group");
     let mut all = vec![("cluster", Value::from(cluster))];
-    all.extend(facts(&replayed, json));
-    if !replayed.shards.is_empty() {
-        let object = |(it, shard): (&Replayed, u16)| {
-            let facts = facts(it, json).into_iter().chain([("shard", shard.into())]);
-            Value::Object(facts.map(|(name, value)| (name.to_owned(), value)).collect())
-        };
-        let objects = replayed.shards.iter().zip(1..).map(object).collect();
-        all.push(("shards", if json { objects } else { replayed.shards.len().into() }));
+    all.extend(facts(root, json));
+    if shards.is_empty() {
+        show(&all, json, out)?;
+        if root.backups_after_end > 0 {
+            progress::say(
+                "warning: the archive ends before the newest backup, so no entries lead to it. \
+                 That is normal if no client has written since; otherwise ask `quorate doctor`",
+            );
+        }
+    } else {
+        let (objects, table) = describe_replayed_shards(shards);
+        all.push(("shards", if json { objects } else { shards.len().into() }));
+        show(&all, json, out)?;
+        if !json {
+            writeln!(out, "\n{table}")?;
+        }
     }
-    show(&all, json, out)?;
-    if !replayed.shards.is_empty() && !json {
-        let row = |(it, shard): (&Replayed, u64)| {
-            let numbers = [shard, it.from.index, it.to.index, it.files, it.entries];
-            numbers.iter().map(u64::to_string).chain([exact_time(it.to.at_ms)]).collect()
-        };
-        let rows = Vec::from_iter(replayed.shards.iter().zip(1..).map(row));
-        let lines = table::lines(&["SHARD", "FROM", "TO", "FILES", "ENTRIES", "LAST WRITE"], &rows);
-        writeln!(out, "\n{}", lines.join("\n"))?;
-    } else if replayed.shards.is_empty() && replayed.backups_after_end > 0 {
-        progress::say(
-            "warning: the archive ends before the newest backup, so no entries lead to it. That is \
-             normal if no client has written since; otherwise ask `quorate doctor`",
-        );
-    }
-    let gaps = gaps(&replayed);
+    let gaps = Vec::from_iter(groups.iter().flat_map(gaps));
     if gaps.is_empty() {
         return Ok(());
     }
@@ -145,13 +139,21 @@ fn facts(replayed: &Replayed, json: bool) -> Vec<(&'static str, Value)> {
     facts
 }
 
-/// The gaps of all groups, in words.
-fn gaps(root: &Replayed) -> Vec<String> {
-    let mut all = Vec::new();
-    for (group, shard) in [root].into_iter().chain(&root.shards).zip((0..).map(ShardId)) {
-        let of =
-            if root.shards.is_empty() { String::new() } else { format!(" of {}", shard.name()) };
-        all.extend(group.gaps.iter().map(|Gap { first, last }| format!("{first} to {last}{of}")));
+/// Returns the results of the shards as a JSON array and as a table.
+fn describe_replayed_shards(shards: &[Replayed]) -> (Value, String) {
+    let (mut objects, mut rows) = (Vec::new(), Vec::new());
+    for (it, shard) in shards.iter().zip(1_u64..) {
+        let fields = facts(it, true).into_iter().chain([("shard", shard.into())]);
+        objects.push(fields.collect::<Value>());
+        let numbers = [shard, it.from.index, it.to.index, it.files, it.entries];
+        rows.push(numbers.iter().map(u64::to_string).chain([exact_time(it.to.at_ms)]).collect());
     }
-    all
+    let lines = table::lines(&["SHARD", "FROM", "TO", "FILES", "ENTRIES", "LAST WRITE"], &rows);
+    (objects.into(), lines.join("\n"))
+}
+
+/// Describes each gap in the archive of one group.
+fn gaps(group: &Replayed) -> Vec<String> {
+    let of = group.label.map(|shard| format!(" of {}", shard.name())).unwrap_or_default();
+    group.gaps.iter().map(|Gap { first, last }| format!("{first} to {last}{of}")).collect()
 }

@@ -11,7 +11,7 @@ use quorate_api::duration::{self, LONGEST};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_backup::Destination;
-use quorate_backup::archive::{self, ArchiveError, Built, Target};
+use quorate_backup::archive::{self, ArchiveError, BuiltCluster, Target};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
 use quorate_offline::archive::Replay;
@@ -241,7 +241,7 @@ pub(crate) fn visit(
     target: Target,
     scratch: Scratch<'_>,
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
-) -> Result<Built, Failure> {
+) -> Result<BuiltCluster, Failure> {
     let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
     let dir = dir.as_ref().map(EngineDir::path);
     if let Target::Until(at_ms) = target {
@@ -270,7 +270,7 @@ fn warn_if_log_is_ahead(
 
 /// The state at a target, as a plain backup that only this process can read.
 pub(crate) struct State {
-    pub(crate) built: Built,
+    pub(crate) built: BuiltCluster,
     pub(crate) contents: Contents,
     /// The part of each group.
     file: fs::File,
@@ -289,7 +289,7 @@ impl State {
         let mut contents = Contents::default();
         let mut write = |replay: &Replay| {
             let keyspace = replay.keyspace();
-            if replay.shard().unwrap_or_default() == ShardId::ROOT {
+            if replay.shard() == ShardId::ROOT {
                 (contents.header, contents.versioned_keys) =
                     (replay.header(), keyspace.versioned().keys);
             } else {
@@ -298,8 +298,7 @@ impl State {
             replay.write_backup(&mut file)
         };
         let built = visit(layers, destination, target, scratch, &mut write)?;
-        contents.map =
-            built.map().ok_or_else(|| failed("the shards do not have each slot once"))?;
+        contents.map = built.map.clone();
         Ok(Self { built, contents, file })
     }
 

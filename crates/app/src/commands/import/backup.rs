@@ -130,7 +130,7 @@ fn write_replayed(
 ) -> Result<(String, Header), Failure> {
     let place = state::destination(layers, "source")?;
     let built = state::visit(layers, &*place, target, scratch, &mut |group| written.add(group))?;
-    Ok((place.to_string(), built.header))
+    Ok((place.to_string(), built.root.header))
 }
 
 fn notes(versioned_keys: u64, tally: &Tally) -> Vec<String> {

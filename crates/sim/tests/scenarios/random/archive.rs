@@ -121,6 +121,7 @@ impl Archived {
     fn state_at(&self, target: Target, out: &mut Vec<u8>) -> Result<Built, ArchiveError> {
         let mut take = |replay: &Replay| replay.write_backup(out);
         archive::state_at(&self.place, (&self.cluster(), target), None, &mut take, &mut |_| ())
+            .map(|cluster| cluster.root)
     }
 
     /// The state at `target` must be one that the cluster has had.
@@ -135,7 +136,7 @@ impl Archived {
     /// Replays everything, and returns the gaps.
     fn gaps(&self) -> Result<Vec<Gap>, String> {
         let replayed = archive::verify(&self.place, (&self.cluster(), 0), None, &mut |_| ());
-        Ok(replayed.map_err(|error| error.to_string())?.gaps)
+        Ok(replayed.map_err(|error| error.to_string())?.remove(0).gaps)
     }
 
     fn check_random_targets(&self, chance: &mut Chance) -> Verdict {
