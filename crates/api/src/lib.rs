@@ -14,6 +14,8 @@ pub mod backup;
 pub mod call;
 pub mod channels;
 pub mod command;
+#[doc(hidden)]
+pub mod counters;
 pub mod double;
 pub mod duration;
 pub mod error;

@@ -49,37 +49,9 @@ pub(crate) struct Counters {
     pub(crate) calls: Calls,
     /// The current second, its commands, and those of the second before.
     rate: Cell<(u64, u64, u64)>,
-    /// What the node had counted at the last CONFIG RESETSTAT.
-    pub(crate) before: Cell<NodeCounts>,
-}
-
-/// Counters of the node, which are never reset.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NodeCounts {
-    pub(crate) expired: u64,
-    pub(crate) evicted: u64,
-    pub(crate) hits: u64,
-    pub(crate) misses: u64,
-    pub(crate) freed: u64,
-}
-
-impl NodeCounts {
-    pub(crate) fn of(status: &Status) -> Self {
-        let Status { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses, .. } =
-            *status;
-        Self { expired, evicted: status.evicted_keys, hits, misses, freed: status.lazily_freed }
-    }
-
-    /// The growth since `before`. After installing a snapshot, a node may have lower counts.
-    pub(crate) fn since(self, before: Self) -> Self {
-        Self {
-            expired: self.expired.saturating_sub(before.expired),
-            evicted: self.evicted.saturating_sub(before.evicted),
-            hits: self.hits.saturating_sub(before.hits),
-            misses: self.misses.saturating_sub(before.misses),
-            freed: self.freed.saturating_sub(before.freed),
-        }
-    }
+    /// The node's status at the last CONFIG RESETSTAT. The node never resets its own counters, so
+    /// INFO subtracts these values.
+    pub(crate) status_at_reset: RefCell<Box<Status>>,
 }
 
 /// Adds to a counter.
@@ -131,7 +103,7 @@ impl Counters {
 
     /// Starts again from zero. `status` has the node's present counters.
     pub(crate) fn reset(&self, status: &Status) {
-        self.before.set(NodeCounts::of(status));
+        **self.status_at_reset.borrow_mut() = status.clone();
         for counter in [
             &self.accepted,
             &self.refused,

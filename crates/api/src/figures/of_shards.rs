@@ -1,46 +1,34 @@
 //! The samples with the label `shard`. No histogram has it: that would be 29 series for each shard.
 
 use super::{Figures, Kind, Value};
+use crate::counters::COUNTERS;
 use crate::shards::{ShardId, ShardStatus};
 use crate::status::{Role, Status};
 
 type Read = fn(&Status) -> u64;
 
-/// The figures that are about one Raft group, and mean nothing as a sum.
-const OF_GROUP: [(&str, Read); 14] = [
+/// The gauges that are about one Raft group, and mean nothing as a sum.
+const OF_GROUP: [(&str, Read); 10] = [
     ("term", |it| it.term),
     ("commit_index", |it| it.commit),
     ("applied_index", |it| it.applied),
-    ("elections_won_total", |it| it.elections_won),
-    ("entries_applied_total", |it| it.entries),
-    ("read_rounds_total", |it| it.read_rounds),
     ("voters", |it| it.members.iter().filter(|member| member.voter).count() as u64),
     ("log_first_index", |it| it.log_first),
     ("log_last_index", |it| it.log_last),
     ("snapshot_index", |it| it.snapshot_index),
-    ("scrubs_total", |it| it.scrubs),
     ("scrub_index", |it| it.scrub_index),
     ("engine_durable_index", |it| it.engine_durable),
     ("engine_runs", |it| it.engine_runs),
 ];
 
-/// Each shard's part of a sum. They have names of their own, so that no query counts twice.
-const PARTS: [(&str, Kind, &str, Read); 6] = [
-    ("shard_keys", Kind::Gauge, "Keys of each shard.", Status::keys),
+/// Gauges for each shard's part of a sum. They have their own names, so that no query counts twice.
+const PARTS: [(&str, &str, Read); 2] = [
+    ("shard_keys", "Keys of each shard.", Status::keys),
     (
         "shard_data_bytes",
-        Kind::Gauge,
         "Size of each shard's data: in memory, or with the disk engine in its files.",
         Status::data_bytes,
     ),
-    ("shard_writes_total", Kind::Counter, "Write commands applied in each shard.", |it| it.writes),
-    ("shard_reads_total", Kind::Counter, "Read commands served by each shard.", |it| it.reads),
-    ("shard_expired_keys_total", Kind::Counter, "Keys that have expired in each shard.", |it| {
-        it.expired_keys
-    }),
-    ("shard_evicted_keys_total", Kind::Counter, "Keys that were evicted in each shard.", |it| {
-        it.evicted_keys
-    }),
 ];
 
 pub(super) fn describe(figures: &mut Figures, status: &Status) {
@@ -48,7 +36,12 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
     if status.shards.is_empty() {
         return;
     }
-    PARTS.into_iter().for_each(|(name, kind, help, _)| figures.begin(name, kind, help));
+    for (name, help, _) in PARTS {
+        figures.begin(name, Kind::Gauge, help);
+    }
+    for (name, help) in COUNTERS.iter().filter_map(|counter| counter.shard_metric) {
+        figures.begin(name, Kind::Counter, help);
+    }
     for ShardStatus { shard, member, known, .. } in &status.shards {
         let mut add = |name, label, number| figures.add_of_shard(name, label, *shard, number);
         // If all machines of a shard are down, only those that lack it can tell.
@@ -56,6 +49,11 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
         let Some(own) = member else { continue };
         for (name, read) in OF_GROUP.into_iter().chain(PARTS.map(|(name, .., read)| (name, read))) {
             add(name, None, read(own));
+        }
+        for counter in COUNTERS {
+            if let Some((name, _)) = counter.metric_with_shard_label() {
+                add(name, None, counter.value(own));
+            }
         }
         add("role", Some(("role", own.role.as_str())), 1);
         for member in own.members.iter().filter(|_| own.role == Role::Leader) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Figures, Kind, seconds};
 use crate::alarm::AlarmKind;
+use crate::counters::Category;
 use crate::status::{Role, Status};
 
 impl Figures {
@@ -21,6 +22,14 @@ impl Figures {
 
 const ROLES: [Role; 6] =
     [Role::Waiting, Role::Learner, Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
+
+fn counters(figures: &mut Figures, status: &Status, category: Category) {
+    for counter in category.counters() {
+        if let Some((name, help)) = counter.metric {
+            figures.counter(name, help, counter.value(status));
+        }
+    }
+}
 
 fn identity(figures: &mut Figures, status: &Status, version: &str) {
     figures.begin("info", Kind::Gauge, "Who this node is; always 1.");
@@ -68,26 +77,9 @@ fn consensus(figures: &mut Figures, status: &Status) {
     figures.gauge("term", "The current term.", status.term);
     figures.gauge("commit_index", "Highest committed log index.", status.commit);
     figures.gauge("applied_index", "Highest applied log index.", status.applied);
-    figures.counter("cold_reads_total", "Reads that had to wait for the disk.", status.cold_reads);
-    figures.counter(
-        "script_reruns_total",
-        "Times that scripts were too long for the loop, or needed the disk, and started again on \
-         another thread.",
-        status.script_reruns,
-    );
-    figures.counter("engine_flushes_total", "Flushes of the disk engine.", status.engine_flushes);
-    figures.counter(
-        "engine_waited_reads_total",
-        "Reads of the disk for which all other work had to wait.",
-        status.engine_waited_reads,
-    );
-    figures.counter("elections_won_total", "Elections won.", status.elections_won);
-    figures.counter("entries_applied_total", "Log entries applied.", status.entries);
-    figures.counter(
-        "read_rounds_total",
-        "Rounds in which a majority was asked, so that reads are linearizable.",
-        status.read_rounds,
-    );
+    counters(figures, status, Category::Engine);
+    counters(figures, status, Category::Elections);
+    counters(figures, status, Category::Consensus);
     figures.gauge("members", "Members of the group.", status.members.len());
     let voters = status.members.iter().filter(|member| member.voter).count();
     figures.gauge("voters", "Members with a vote.", voters);
@@ -148,7 +140,7 @@ fn log(figures: &mut Figures, status: &Status) {
     figures.gauge("log_last_index", "Last index in the log.", status.log_last);
     figures.gauge("log_bytes", "Bytes of the log on disk.", status.log_bytes);
     figures.gauge("log_segments", "Segments of the log.", status.log_segments);
-    figures.counter("log_fsyncs_total", "Fsyncs of the log.", status.fsyncs);
+    counters(figures, status, Category::Log);
     let p99 = seconds(Duration::from_micros(status.fsync_p99_us));
     figures.gauge(
         "log_fsync_p99_seconds",
@@ -157,17 +149,7 @@ fn log(figures: &mut Figures, status: &Status) {
     );
     figures.gauge("snapshot_index", "Log index of the last snapshot.", status.snapshot_index);
     figures.gauge("snapshot_bytes", "Size of the last snapshot.", status.snapshot_bytes);
-    figures.counter("snapshots_made_total", "Snapshots made.", status.snapshots_made);
-    figures.counter(
-        "snapshots_installed_total",
-        "Snapshots received from a leader.",
-        status.snapshots_installed,
-    );
-    figures.counter(
-        "scrubs_total",
-        "Times that all data was read again to find damage.",
-        status.scrubs,
-    );
+    counters(figures, status, Category::Snapshots);
     figures.gauge(
         "scrub_index",
         "Log index at which the members last compared all data.",
@@ -218,21 +200,8 @@ fn data(figures: &mut Figures, status: &Status) {
 }
 
 fn traffic(figures: &mut Figures, status: &Status) {
-    figures.counter("writes_total", "Write commands applied.", status.writes);
-    figures.counter("reads_total", "Read commands served.", status.reads);
-    figures.counter("forwarded_total", "Commands forwarded to the leader.", status.forwarded);
-    figures.counter("expired_keys_total", "Keys that have expired.", status.expired_keys);
-    figures.counter(
-        "evicted_keys_total",
-        "Keys that were evicted at the memory limit.",
-        status.evicted_keys,
-    );
-    figures.counter("keyspace_hits_total", "Reads that found their key.", status.keyspace_hits);
-    figures.counter(
-        "keyspace_misses_total",
-        "Reads that did not find their key.",
-        status.keyspace_misses,
-    );
+    counters(figures, status, Category::Commands);
+    counters(figures, status, Category::Keys);
     figures.counter(
         "cross_slot_requests_total",
         "In a cluster without shards: requests that shards would refuse, estimated.",

@@ -4,6 +4,7 @@ mod shards;
 
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
+use quorate_api::counters::Category;
 use quorate_api::figures::{Figure, Value, seconds};
 use quorate_api::{Args, Reply, Status};
 use quorate_env::Usage;
@@ -14,7 +15,7 @@ use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::Reason;
 use crate::session::Session;
-use crate::stats::{NodeCounts, Stats};
+use crate::stats::Stats;
 use crate::words::is;
 
 /// The input of all sections.
@@ -69,6 +70,25 @@ impl Lines {
 
     fn put(&mut self, name: &str, value: impl std::fmt::Display) {
         self.line(&format!("{name}:{value}"));
+    }
+
+    /// Writes counters that CONFIG RESETSTAT does not affect.
+    fn put_counters(&mut self, status: &Status, category: Category) {
+        for counter in category.counters() {
+            if let Some(name) = counter.info {
+                self.put(name, counter.value(status));
+            }
+        }
+    }
+
+    /// Writes how much each counter has grown since the last CONFIG RESETSTAT.
+    fn put_counters_since_reset(&mut self, facts: &Facts<'_>, category: Category) {
+        let at_reset = facts.session.server.counters.status_at_reset.borrow();
+        for counter in category.counters() {
+            let Some(name) = counter.info else { continue };
+            // Installing a snapshot can lower a counter.
+            self.put(name, counter.value(&facts.status).saturating_sub(counter.value(&at_reset)));
+        }
     }
 }
 
@@ -207,8 +227,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     // Unread replies, without the small buffer that every connection has.
     lines.put("mem_clients_normal", facts.session.server.unread.bytes());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
-    let counts = NodeCounts::of(&facts.status).since(facts.session.server.counters.before.get());
-    lines.put("lazyfreed_objects", counts.freed);
+    lines.put_counters_since_reset(facts, Category::Memory);
     lines.put("number_of_cached_scripts", facts.status.scripts);
     lines.put("engine", facts.status.engine);
 }
@@ -250,17 +269,13 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn stats(facts: &Facts<'_>, lines: &mut Lines) {
     let stats = &facts.stats;
-    let counts = NodeCounts::of(&facts.status).since(facts.session.server.counters.before.get());
     lines.put("total_connections_received", stats.connections_accepted);
     lines.put("total_commands_processed", stats.commands);
     lines.put("instantaneous_ops_per_sec", stats.commands_per_second);
     lines.put("total_net_input_bytes", stats.bytes_in);
     lines.put("total_net_output_bytes", stats.bytes_out);
     lines.put("rejected_connections", stats.connections_refused);
-    lines.put("expired_keys", counts.expired);
-    lines.put("evicted_keys", counts.evicted);
-    lines.put("keyspace_hits", counts.hits);
-    lines.put("keyspace_misses", counts.misses);
+    lines.put_counters_since_reset(facts, Category::Keys);
     let cross_slot = &facts.status.cross_slot;
     if !cross_slot.names.is_empty() {
         lines.put("cross_slot_requests", cross_slot.count);
@@ -428,22 +443,17 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("log_last_index", status.log_last);
     lines.put("log_bytes", status.log_bytes);
     lines.put("log_segments", status.log_segments);
-    lines.put("fsyncs", status.fsyncs);
+    lines.put_counters(status, Category::Log);
     lines.put("fsync_p99_us", status.fsync_p99_us);
     lines.put("snapshot_index", status.snapshot_index);
     lines.put("snapshot_bytes", status.snapshot_bytes);
-    lines.put("snapshots_made", status.snapshots_made);
-    lines.put("snapshots_installed", status.snapshots_installed);
-    lines.put("scrubs", status.scrubs);
+    lines.put_counters(status, Category::Snapshots);
     lines.put("scrub_index", status.scrub_index);
     lines.put("state_digest", format_args!("{:016x}", status.digest));
     lines.put("stamp_ms", status.stamp_ms);
-    lines.put("writes", status.writes);
-    lines.put("reads", status.reads);
-    lines.put("forwarded", status.forwarded);
-    lines.put("entries", status.entries);
-    lines.put("read_rounds", status.read_rounds);
-    lines.put("elections_won", status.elections_won);
+    lines.put_counters(status, Category::Commands);
+    lines.put_counters(status, Category::Consensus);
+    lines.put_counters(status, Category::Elections);
     lines.put("read_only", one_line(status.read_only.as_deref().unwrap_or_default()));
     lines.put("disk_slow", one_line(status.disk_slow.as_deref().unwrap_or_default()));
     lines.put("trouble", one_line(status.trouble.as_deref().unwrap_or_default()));
