@@ -9,6 +9,7 @@ use quorate_api::{Error, size};
 use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Sharding, dial};
 
 use crate::driver::Driver;
+use crate::shards::has_placement;
 
 /// A joining node's memory limit may be below the cluster's limit by that limit divided by this
 /// number. Hosts of the same type report slightly different memory sizes, so their default limits
@@ -52,12 +53,19 @@ impl MemoryCheck {
         }
         let machines = &health.gossip.machines;
         let loads = members.iter().filter_map(|(node, _)| machines.load(node, replica.boottime()));
-        let shards_bytes = loads.chain(replica.machine_load()).map(|load| load.others_bytes).max();
+        let cluster_limit = health.gossip.smallest_memory(replica.own_memory_limit());
+        // A backup that is larger than one node's memory is restored with the disk engine, and then
+        // distributed. The planner only assigns a node the shards that fit into its memory.
+        let shards_bytes = if cluster_limit == u64::MAX && has_placement(replica) && !info.learner {
+            None
+        } else {
+            loads.chain(replica.machine_load()).map(|load| load.others_bytes).max()
+        };
         let voters = replica.configuration().voters.len();
         let has_vacancy = members.policy().is_none_or(|policy| voters < policy.voters);
         Some(Self {
             node_limit: info.max_memory_bytes,
-            cluster_limit: health.gossip.smallest_memory(replica.own_memory_limit()),
+            cluster_limit,
             leader_limit: replica.own_memory_limit(),
             configured_limit: machines.settings.memory_limit(),
             data_bytes: replica.keyspace().used_bytes().saturating_add(shards_bytes.unwrap_or(0)),

@@ -113,6 +113,18 @@ fn a_returning_member_evicts_nothing_after_a_reset_to_its_small_limit() {
 }
 
 #[test]
+fn a_node_with_memory_for_only_some_shards_joins_a_balanced_cluster_of_disk_nodes() {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.add_with_flags(JoinMode::Bootstrap, &["--engine", "disk", "--shards", "2"]);
+    cluster.wait_until_ready();
+    fill(&cluster);
+    done(&cluster, 0, &["member", "policy", "--voters", "3"]);
+    done(&cluster, 0, &["shard", "balance", "--no-wait"]);
+    cluster.add_with_flags(JoinMode::Join, &["--engine", "memory", "--max-memory", "20mb"]);
+    cluster.wait_for_voters(2);
+}
+
+#[test]
 fn a_restored_cluster_uses_its_own_limit() {
     let original = Cluster::of(1);
     done(&original, 0, &["config", "set", "max-memory", "16mb"]);
