@@ -38,6 +38,7 @@ use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
 use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
+use crate::membership::stalls::Stalls;
 use crate::shards::Table;
 
 /// The lowest cluster format in which all members understand archive reports.
@@ -174,6 +175,7 @@ impl Archive {
         replica: &Replica,
         gossip_interval: &GossipInterval,
         table: &Table,
+        stalls: &Stalls,
     ) {
         if replica.group().is_none() {
             return;
@@ -188,7 +190,7 @@ impl Archive {
                 self.send_report(NO_ARCHIVE, replica, gossip_interval);
             }
         }
-        self.coverage.on_tick(local, replica, gossip_interval, table);
+        self.coverage.on_tick(local, replica, gossip_interval, table, stalls);
     }
 
     pub(crate) fn on_tick(

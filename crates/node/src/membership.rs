@@ -10,7 +10,7 @@ pub(crate) mod healing;
 pub(crate) mod joins;
 mod policy;
 pub(crate) mod splits;
-mod stalls;
+pub(crate) mod stalls;
 pub(crate) mod votes;
 mod zones;
 

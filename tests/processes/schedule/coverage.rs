@@ -105,6 +105,10 @@ fn rebuilding_the_only_node_with_backup_settings_under_its_name_raises_an_alarm(
     archived(&cluster, 0);
     let [second, _] = [(); 2].map(|()| cluster.add(JoinMode::Join));
     cluster.wait_for_voters(3);
+    until("members without backup-to accept a cluster-wide backup setting", LONG, || {
+        let ended = run(&["config", "set", "backup-keep", "100", "--addr", cluster.addr(second)]);
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.err) }
+    });
     cluster.kill(&[0]);
     wait_for_alarm(&cluster, second, "backup-overdue", "no reachable member has backup-to");
     done(&["member", "remove", "n1", "--addr", cluster.addr(second)]);

@@ -140,7 +140,7 @@ fn read_again(
 /// What is stored, and what must be done, if the flag `name` gets `value`.
 fn with_flag(
     (name, value): (&str, Option<&str>),
-    origin: Origin,
+    needs_location: bool,
     flags: Layer,
     base: &Layers,
     stored: &Stored,
@@ -151,7 +151,7 @@ fn with_flag(
     let effect = stored.effect(name, base)?;
     // A member without backup-to stores cluster-wide values, which apply once it has a location.
     if let Effect::Backups(plan) = &effect
-        && (plan.is_some() || (value.is_some() && origin == Origin::Client))
+        && (plan.is_some() || (value.is_some() && needs_location))
     {
         plan::check_keeps(plan.as_ref(), plan::of_node(base)?.as_ref())?;
     }
@@ -300,7 +300,8 @@ impl Keeper {
         let (stored, effect) = if SERVE.flag(name).is_some() {
             let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
             let name = name.clone();
-            let work = move || with_flag((&name, text.as_deref()), origin, flags, &base, &stored);
+            let needs_location = origin == Origin::Client && !self.running.node.cluster_has_backup_location();
+            let work = move || with_flag((&name, text.as_deref()), needs_location, flags, &base, &stored);
             elsewhere(|| work().map_err(|failure| failure.to_string())).await?
         } else {
             let value = text.clone().unwrap_or_else(|| self.running.default(name));

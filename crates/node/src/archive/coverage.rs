@@ -19,6 +19,7 @@ use super::{FORMAT, REPORT_INTERVAL};
 use crate::driver::Driver;
 use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
+use crate::membership::stalls::Stalls;
 use crate::node::Node;
 use crate::shards::{Row, Table};
 
@@ -36,6 +37,8 @@ enum Lapse {
     Backups,
     Archive,
     ArchiveOfShard(ShardId),
+    /// The root group commits writes that none of its archiving members stores.
+    StalledArchivers,
 }
 
 /// Tracks which nodes have backup settings, to detect groups that no node backs up or archives.
@@ -67,6 +70,7 @@ impl Coverage {
         replica: &Replica,
         gossip_interval: &GossipInterval,
         table: &Table,
+        stalls: &Stalls,
     ) {
         let now = replica.now();
         if now < self.next_check || planted::is(Planted::CoverageUnchecked) {
@@ -78,7 +82,7 @@ impl Coverage {
         // backup settings.
         let has_leader = replica.leader().is_some_and(|leader| is_present(replica, leader));
         let can_judge = has_leader && !local.is_shard() && replica.format() >= FORMAT;
-        let found = if can_judge { self.find_lapses(local, replica, table) } else { Vec::new() };
+        let found = if can_judge { self.find_lapses(local, replica, table, stalls) } else { Vec::new() };
         self.seen_since.retain(|lapse, _| found.contains(lapse));
         let slowest = replica.members().iter().map(|(node, _)| gossip_interval.of(node)).max();
         let delay = REPORTED_AFTER + REPORT_INTERVAL * slowest.unwrap_or(1);
@@ -94,7 +98,7 @@ impl Coverage {
         self.holders.dedup();
     }
 
-    fn find_lapses(&mut self, local: &LocalNode, replica: &Replica, table: &Table) -> Vec<Lapse> {
+    fn find_lapses(&mut self, local: &LocalNode, replica: &Replica, table: &Table, stalls: &Stalls) -> Vec<Lapse> {
         let history = local.backup_history(replica);
         if let Some(last) = &history.last
             && self.creator.is_none_or(|(at_ms, _)| at_ms != last.at_ms)
@@ -109,10 +113,16 @@ impl Coverage {
         // A shard without a leader accepts no writes, and has an alarm of its own.
         let is_unarchived = |row: &Row| {
             row.status.leader != 0
-                && !row.status.members.iter().any(|it| self.is_archiver(replica, &it.id))
+                && !row.status.members.iter().any(|it| self.is_archiver(replica, &it.id) && !row.stalled.contains(&it.id))
         };
         let unarchived = table.shards.iter().filter(|(_, row)| is_unarchived(row));
-        unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)).collect()
+        let mut lapses = Vec::from_iter(unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)));
+        // A stalled member has archived all entries that it knows of, so it raises no alarm itself.
+        let mut archivers = self.locations.iter().filter(|(_, (_, location))| *location != NO_ARCHIVE);
+        if stalls.has_healthy_majority() && archivers.all(|(node, _)| stalls.is_stalled(*node)) {
+            lapses.push(Lapse::StalledArchivers);
+        }
+        lapses
     }
 
     /// Detects whether backups or archiving have stopped unintentionally, given that no member
@@ -145,7 +155,7 @@ impl Coverage {
     fn shards(&self) -> Vec<ShardId> {
         let shard = |lapse: &Lapse| match lapse {
             Lapse::ArchiveOfShard(shard) => Some(*shard),
-            Lapse::Backups | Lapse::Archive => None,
+            Lapse::Backups | Lapse::Archive | Lapse::StalledArchivers => None,
         };
         self.lapses.iter().filter_map(shard).collect()
     }
@@ -160,6 +170,11 @@ impl Coverage {
     /// Returns the cause and the advice for an alarm, if a group is not archived because none of
     /// its reachable members has the archive settings.
     pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
+        if self.lapses.contains(&Lapse::StalledArchivers) {
+            let cause = "writes are no longer archived, because every member with archive-every has \
+                         stopped storing new entries, for example because its disk is full";
+            return Some((cause.to_owned(), advice("all members")));
+        }
         if self.lapses.contains(&Lapse::Archive) {
             let cause = "writes are no longer archived, because no reachable member has backup-to \
                          and archive-every";
@@ -172,7 +187,7 @@ impl Coverage {
         let holders = self.holders.join(", ");
         let cause = format!(
             "writes to {} are not archived with the other groups, because the members on \
-             {holders} have no archive-every, have a different backup-to, or are unreachable",
+             {holders} have no archive-every, have a different backup-to, or are unreachable or stalled",
             name_groups(&shards, usize::MAX)
         );
         Some((cause, advice(&holders)))
@@ -191,6 +206,12 @@ fn is_present(replica: &Replica, node: NodeId) -> bool {
 }
 
 impl Node {
+    /// True if this node or a reachable member is configured with a backup location.
+    #[doc(hidden)]
+    pub fn cluster_has_backup_location(&self) -> bool {
+        !self.driver.borrow().health.archive.coverage.locations.is_empty()
+    }
+
     /// Returns the shards that have no member uploading to this node's archive location. Call this
     /// on the root group's member.
     pub fn unarchived_shards(&self) -> Vec<ShardId> {

@@ -143,7 +143,8 @@ impl Driver {
         self.health.round_trips.on_tick(&self.replica, &self.health.gossip_interval);
         let Health { alarms, archive, gossip, isolation, reports, gossip_interval, .. } =
             &mut self.health;
-        archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table);
+        let stalls = &self.membership.stalls;
+        archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table, stalls);
         archive.on_tick(&self.local, &mut self.replica, gossip_interval);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive, &reports.table);
         self.health.gossip.exchange(

@@ -4,7 +4,7 @@
 
 #![allow(clippy::print_stderr, reason = "a failure must show its seed")]
 
-mod archive;
+pub(crate) mod archive;
 mod batches;
 mod lists;
 mod machines;

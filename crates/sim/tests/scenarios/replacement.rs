@@ -11,6 +11,7 @@ use quorate_sim::shards::tags;
 use quorate_sim::world::Kill;
 
 use crate::healing::{in_zones, join, order};
+use crate::random::archive::place::schedule;
 use crate::sim::{LONG, Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -178,4 +179,18 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
         }
         assert_eq!(voters(&sim), ["n1", "n2", expected]);
     }
+}
+
+#[test]
+fn the_leader_raises_an_alarm_while_the_only_archiver_has_a_full_disk() {
+    let mut sim = in_zones(1, 0, |_| (), |spec, config| {
+        config.pace.tick = Duration::from_millis(50);
+        config.backups = (spec.number == 3).then(schedule);
+    });
+    let is_raised = |sim: &Sim| format!("{:?}", sim.status(1).alarms).contains("stopped storing");
+    sim.world.disk(sim.host(3)).fill(0);
+    write_for(&mut sim, 40);
+    assert!(is_raised(&sim), "{:?}", sim.status(1).alarms);
+    sim.world.disk(sim.host(3)).repair();
+    sim.until("the alarm ends", |sim| !is_raised(sim));
 }

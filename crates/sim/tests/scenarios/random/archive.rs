@@ -1,7 +1,7 @@
 //! The archive, while nodes fail and its destination hangs, fails and loses answers. Each state
 //! that it restores must have the digest that the cluster had there.
 
-pub(super) mod place;
+pub(crate) mod place;
 
 use std::cell::Cell;
 use std::rc::Rc;
