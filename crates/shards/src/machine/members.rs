@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use quorate_api::counters::add_counters;
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_node::Config;
@@ -12,7 +13,7 @@ use quorate_node::shards::{delete, finish_deleting, shards_in};
 
 use super::lifecycle::{Action, Demand, State, next_action};
 use super::overview::ClusterOverview;
-use super::{Inner, Machine, Work, run_on, status};
+use super::{Inner, Machine, Work, run_on};
 use crate::member::Member;
 
 /// The delay before retrying a member's request to leave its shard, or a failed directory deletion.
@@ -104,7 +105,7 @@ impl Machine {
     /// Stops the member of `shard` with all its tasks, and deletes its directory.
     fn start_deletion(&self, shard: ShardId) {
         let Some(member) = self.0.members.borrow_mut().remove(&shard) else { return };
-        status::add_counters(&mut self.0.former_counters.borrow_mut(), &member.status());
+        add_counters(&mut self.0.former_counters.borrow_mut(), &member.status());
         let is_first_deletion = self.0.stopping.borrow_mut().insert(shard);
         assert!(is_first_deletion, "shard {shard} had a member while it was being deleted");
         self.0.changes.send_replace(());

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_api::Status;
+use quorate_api::counters::add_counters;
 use quorate_api::placement::{LayoutStatus, MachineLoad, Wanted};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::Role;
@@ -190,30 +191,4 @@ fn add_gauges(sum: &mut Status, member: &Status) {
     // notice a slow disk.
     sum.fsync_p99_us = sum.fsync_p99_us.max(member.fsync_p99_us);
     sum.disk_slow = sum.disk_slow.take().or_else(|| member.disk_slow.clone());
-}
-
-/// Adds the counters of one shard member to `sum`. Counters are cumulative since the process
-/// started, so the node's totals must also include members that have been deleted.
-pub(super) fn add_counters(sum: &mut Status, member: &Status) {
-    let pairs = [
-        (&mut sum.engine_waited_reads, member.engine_waited_reads),
-        (&mut sum.engine_flushes, member.engine_flushes),
-        (&mut sum.fsyncs, member.fsyncs),
-        (&mut sum.snapshots_made, member.snapshots_made),
-        (&mut sum.snapshots_sent, member.snapshots_sent),
-        (&mut sum.snapshots_installed, member.snapshots_installed),
-        (&mut sum.cold_reads, member.cold_reads),
-        (&mut sum.script_reruns, member.script_reruns),
-        (&mut sum.writes, member.writes),
-        (&mut sum.reads, member.reads),
-        (&mut sum.forwarded, member.forwarded),
-        (&mut sum.expired_keys, member.expired_keys),
-        (&mut sum.evicted_keys, member.evicted_keys),
-        (&mut sum.keyspace_hits, member.keyspace_hits),
-        (&mut sum.keyspace_misses, member.keyspace_misses),
-        (&mut sum.lazily_freed, member.lazily_freed),
-    ];
-    for (total, value) in pairs {
-        *total += value;
-    }
 }
