@@ -6,7 +6,7 @@
 //!
 //! `cargo run --example fenced_lock`
 
-#![allow(clippy::print_stdout, reason = "an example speaks")]
+#![allow(clippy::print_stdout, reason = "examples print their results")]
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ struct Ledger {
 impl Ledger {
     fn write(&mut self, token: i64, line: &str) -> Result<(), String> {
         if token < self.highest {
-            return Err(format!("the lock has another holder: {line:?} comes too late"));
+            return Err(format!("rejected {line:?}: the fencing token is stale"));
         }
         self.highest = token;
         self.lines.push(line.to_owned());
@@ -42,7 +42,7 @@ async fn share() -> Outcome {
     let mut ledger = Ledger::default();
 
     let alice = keys.lock("ledger", TTL).await?;
-    assert!(keys.try_lock("ledger", TTL, Duration::ZERO).await?.is_none(), "alice has it");
+    assert!(keys.try_lock("ledger", TTL, Duration::ZERO).await?.is_none(), "alice holds the lock");
     ledger.write(alice.token(), "alice was here")?;
 
     // Alice's lease ends, as it would if she were paused. Bob gets the lock.
@@ -51,7 +51,7 @@ async fn share() -> Outcome {
     ledger.write(bob.token(), "bob was here")?;
 
     // Alice goes on where she was. The ledger refuses her.
-    println!("{}", ledger.write(alice.token(), "alice again").expect_err("a late holder"));
+    println!("{}", ledger.write(alice.token(), "alice again").expect_err("a stale token"));
     assert_eq!(ledger.lines, ["alice was here", "bob was here"]);
 
     // Versioned keys need no token: a transaction can require the lock.
@@ -61,7 +61,7 @@ async fn share() -> Outcome {
 
     // A program waits for this beside its work, and stops that work when it resolves.
     alice.lost().await;
-    assert!(!alice.release().await?, "she has lost it");
+    assert!(!alice.release().await?, "alice has lost the lock");
     assert!(bob.release().await?);
     Ok(node.shutdown().await?)
 }
@@ -72,5 +72,5 @@ fn main() -> Outcome {
 
 #[test]
 fn a_late_holder_is_fenced_off() {
-    main().expect("the example holds");
+    main().expect("the example succeeds");
 }

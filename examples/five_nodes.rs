@@ -6,7 +6,7 @@
 #![allow(
     clippy::print_stdout,
     clippy::indexing_slicing,
-    reason = "an example speaks, and may panic"
+    reason = "examples print their results and may panic"
 )]
 
 use quorate::{Builder, Network, Node};
@@ -71,5 +71,5 @@ async fn agree(nodes: &[Node], key: &str, value: Option<&str>) -> Outcome {
 
 #[test]
 fn a_cluster_grows_and_every_node_agrees() {
-    main().expect("the example holds");
+    main().expect("the example succeeds");
 }

@@ -7,7 +7,7 @@
 //!
 //! `cargo run --example job_queue`
 
-#![allow(clippy::print_stdout, reason = "an example speaks")]
+#![allow(clippy::print_stdout, reason = "examples print their results")]
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ fn main() -> Outcome {
     }
 
     // This worker takes a job, falls silent for longer than its claim lives, and then goes on.
-    let late = claim(&store, "late", Duration::from_millis(50))?.ok_or("there are jobs")?;
+    let late = claim(&store, "late", Duration::from_millis(50))?.ok_or("the queue is empty")?;
 
     let counts = std::thread::scope(|scope| {
         let start = |number: usize| {
@@ -95,9 +95,9 @@ fn main() -> Outcome {
         finished += i64::from(count.map_err(|_| "a worker has panicked")??);
     }
 
-    assert!(!finish(&store, &late)?, "somebody else has done it");
+    assert!(!finish(&store, &late)?, "another worker has completed the job");
     assert_eq!(finished, JOBS);
-    assert_eq!(store.increment("sum", 0)?, JOBS * (JOBS + 1) / 2, "every effect once");
+    assert_eq!(store.increment("sum", 0)?, JOBS * (JOBS + 1) / 2, "each job counts once");
     assert_eq!(store.scan("job/").count() + store.scan("claim/").count(), 0);
     println!("{finished} jobs by {WORKERS} workers");
     node.shutdown()?;
@@ -106,5 +106,5 @@ fn main() -> Outcome {
 
 #[test]
 fn every_job_takes_effect_once() {
-    main().expect("the example holds");
+    main().expect("the example succeeds");
 }

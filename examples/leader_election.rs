@@ -5,7 +5,7 @@
 //!
 //! `cargo run --example leader_election`
 
-#![allow(clippy::print_stdout, reason = "an example speaks")]
+#![allow(clippy::print_stdout, reason = "examples print their results")]
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ async fn elect() -> Outcome {
     ann.lost().await;
     let bob = cluster.store("n3").versioned().campaign("scheduler", "bob:80", TTL).await?;
     assert_eq!(next_leader(&mut observer).await?, "bob:80");
-    assert!(bob.token() > ann.token(), "a later term of office");
+    assert!(bob.token() > ann.token(), "a later leader has a higher token");
     println!("bob leads");
 
     assert!(bob.release().await?);
@@ -57,5 +57,5 @@ fn main() -> Outcome {
 
 #[test]
 fn one_leads_and_another_takes_over() {
-    main().expect("the example holds");
+    main().expect("the example succeeds");
 }

@@ -5,7 +5,7 @@
 //!
 //! `cargo run --example watched_config`
 
-#![allow(clippy::print_stdout, reason = "an example speaks")]
+#![allow(clippy::print_stdout, reason = "examples print their results")]
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,9 @@ impl Config {
             Err(error) if matches!(error.refusal(), Some(Refusal::Compacted { .. })) => {
                 *self = Self::load(self.keys.clone()).await?;
             }
-            Err(error) if error.kind() == ErrorKind::NotApplied => println!("may be old: {error}"),
+            Err(error) if error.kind() == ErrorKind::NotApplied => {
+                println!("the configuration may be stale: {error}");
+            }
             Err(error) => return Err(error),
         }
         Ok(())
@@ -88,5 +90,5 @@ fn main() -> Outcome {
 
 #[test]
 fn the_copy_follows_over_the_loss_of_a_node() {
-    main().expect("the example holds");
+    main().expect("the example succeeds");
 }

@@ -40,10 +40,12 @@ impl Address {
     pub fn parse_reachable(text: &str) -> Result<Self, String> {
         let address = Self::parse(text)?;
         if address.port == 0 {
-            return Err("port 0 can't be connected to".to_owned());
+            return Err("port 0 can't be connected to; specify the node's actual port".to_owned());
         }
         if is_unspecified(&address.host) {
-            return Err("this is no address that others can connect to".to_owned());
+            return Err("a wildcard address can't be connected to; specify a host name or a \
+                        specific IP address"
+                .to_owned());
         }
         Ok(address)
     }
@@ -62,7 +64,7 @@ impl Address {
             return Ok(ip.to_canonical().is_loopback());
         }
         let found = (self.host.as_str(), self.port).to_socket_addrs();
-        let mut found = found.map_err(|error| format!("the name can't be resolved: {error}"))?;
+        let mut found = found.map_err(|error| format!("can't resolve the host name: {error}"))?;
         Ok(found.all(|address| address.ip().to_canonical().is_loopback()))
     }
 }

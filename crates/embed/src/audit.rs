@@ -85,8 +85,8 @@ impl Log {
         let file = RotatingFile::open(settings.clone()).map_err(|error| {
             let path = settings.path.display();
             let text = format!(
-                "can't open the audit log {path}: {error}. Name a file in a directory that exists \
-                 and that this process may write to"
+                "can't open the audit log {path}: {error}. Specify a file in an \
+                 existing directory that this process can write to"
             );
             io::Error::new(error.kind(), text)
         })?;

@@ -451,7 +451,7 @@ impl Builder {
         if let Some(disk) = disk {
             if config.node.cellar.kind().name() != "memory" {
                 return Err(invalid(
-                    "the disk engine keeps its files in a directory: say which (data_dir)",
+                    "the disk engine requires a data directory; set one with data_dir",
                 ));
             }
             env.disk = Arc::new(disk) as Arc<dyn Disk>;
@@ -472,20 +472,22 @@ impl Builder {
         match (&config.node.entrance, can_be_found) {
             (JoinMode::Join(_), false) => {
                 return Err(invalid(
-                    "a node that joins a cluster needs a port or a network for its peers",
+                    "can't join a cluster, because other members could not connect to this \
+                     node; call Builder::listen or Builder::network",
                 ));
             }
             (JoinMode::Bootstrap, _) if config.node.replace_lost => {
                 return Err(invalid(
-                    "replace_lost needs join in place of bootstrap: after the loss of its data, \
-                     the node would bootstrap a second cluster",
+                    "replace_lost can't be combined with bootstrap, because the node would \
+                     create a second cluster after losing its data; use join instead of \
+                     bootstrap",
                 ));
             }
             (JoinMode::Wait, false) => config.node.entrance = JoinMode::Bootstrap,
             _ => {}
         }
         if members.is_some() && config.node.secret.is_empty() {
-            return Err(invalid("member_certificates needs a cluster_secret"));
+            return Err(invalid("member_certificates requires a cluster_secret"));
         }
         Ok(Plan {
             env,

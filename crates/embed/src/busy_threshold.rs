@@ -12,7 +12,7 @@ pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
     let (member, shown) = (member.clone(), config.busy_reply_threshold.as_millis().to_string());
     Setting::changeable("busy-reply-threshold", shown, move |text| {
         let ms: u64 = text.parse().map_err(|_| "argument couldn't be parsed into an integer")?;
-        let node = member.node().ok_or("this node is reading its data back; try again later")?;
+        let node = member.node().ok_or("this node is still loading its data; try again later")?;
         node.set_busy_reply_threshold(Duration::from_millis(ms));
         Ok(ms.to_string())
     })

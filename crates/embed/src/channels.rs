@@ -69,7 +69,9 @@ impl Store {
         let (topic, payload) = (topic(TopicKind::Channel, channel.as_ref())?, payload.as_ref());
         topic.check_publishing().map_err(Error::invalid)?;
         if payload.len() > VALUE_BYTES_MAX {
-            return Err(Error::invalid(format!("a message has at most {VALUE_BYTES_MAX} bytes")));
+            return Err(Error::invalid(format!(
+                "the message exceeds the limit of {VALUE_BYTES_MAX} bytes"
+            )));
         }
         let message = quorate_api::Message { topic, payload: Bytes::copy_from_slice(payload) };
         self.ask(|answer| Request::Publish(message, answer)).await?
@@ -172,8 +174,9 @@ pub(crate) async fn relay(
         }
     }
     if subscriber.is_cut_off() {
-        let reason =
-            "messages were not taken quickly enough, and the subscription has ended".into();
+        let reason = "the node cancelled the subscription because too many messages were \
+                      unread; subscribe again and read messages faster"
+            .into();
         // If the subscriber has gone, it needs no reason.
         drop(messages.send(Err(Error::Overloaded { reason })).await);
     }

@@ -14,6 +14,6 @@ impl Ending {
 
     /// The reason.
     pub(crate) fn reason(&self) -> String {
-        self.0.get().cloned().unwrap_or_else(|| "this node has ended".to_owned())
+        self.0.get().cloned().unwrap_or_else(|| "this node has stopped".to_owned())
     }
 }

@@ -185,7 +185,7 @@ async fn carry_out(
         let error = match answered.await {
             Some(Ok(reply)) => break reply,
             Some(Err(error)) => Error::from(error),
-            None => return Err(Error::unknown("the time was over before the answer came")),
+            None => return Err(Error::unknown("the request timed out before a reply arrived")),
         };
         let now = env.clock.now();
         // If the deadline interrupted another attempt, its outcome would be unknown. So far it is
@@ -203,7 +203,8 @@ async fn carry_out(
     match look(env, api, &change.until, left).await {
         Ok(_) => Ok(reply),
         Err(_) => Err(Error::unknown(
-            "the cluster has agreed to the change, but it has not taken effect in time",
+            "the cluster accepted the membership change, but the change did not \
+             complete before the timeout; check the status of the members",
         )),
     }
 }
@@ -253,10 +254,10 @@ async fn execute(env: &Env, api: &dyn Api, work: &Work, limits: Limits) -> Resul
             Some(Ok(reply)) => return Ok(reply),
             Some(Err(error)) => error,
             None if work.is_write() => {
-                return Err(Error::unknown("the time was over before the answer came"));
+                return Err(Error::unknown("the request timed out before a reply arrived"));
             }
             None => {
-                let reason = "the time was over before the read could be served".into();
+                let reason = "the read timed out".into();
                 return Err(doubt.unwrap_or(Error::NotApplied { reason, hint: None }));
             }
         };

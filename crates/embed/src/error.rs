@@ -118,7 +118,7 @@ pub enum OpenError {
     Thread(std::io::Error),
     /// The node was running, but no member has added it in time, so it was stopped. The same call
     /// continues where this one has ended.
-    #[error("not a voting member of the cluster within {waited:?}: {reason}")]
+    #[error("the node did not finish joining the cluster within {waited:?}: {reason}")]
     NotJoined {
         /// How long it has waited.
         waited: std::time::Duration,
@@ -127,7 +127,7 @@ pub enum OpenError {
     },
     /// The node was running, but a member has refused to add it, or it has ended by itself.
     /// Somebody must correct the reason.
-    #[error("not added to the cluster: {reason}")]
+    #[error("the node was not added to the cluster: {reason}")]
     Refused {
         /// Which node has refused, and why.
         reason: String,

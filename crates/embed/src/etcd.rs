@@ -69,6 +69,6 @@ fn refusal(error: BodyError, bytes_max: usize) -> Status {
     match error {
         BodyError::TooLarge => Status::too_large(bytes_max),
         BodyError::Overloaded => Status::NODE_IS_BUSY,
-        BodyError::Broken => Status::new(Code::InvalidArgument, "the request is cut off"),
+        BodyError::Broken => Status::new(Code::InvalidArgument, "the request body is incomplete"),
     }
 }

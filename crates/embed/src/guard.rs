@@ -109,17 +109,26 @@ impl Exposure {
         let lacks_secret = self.takes(Protocol::Peer) && !guards.cluster_secret;
         let missing = match (lacks_password, lacks_secret) {
             (false, false) => return Ok(()),
-            (true, false) => format!("clients on other machines reach it, so give {password}"),
-            (false, true) => format!("peers on other machines reach it, so give {cluster_secret}"),
-            (true, true) => format!(
-                "clients and peers on other machines reach it, so give {password} and \
+            (true, false) => format!(
+                "clients on other hosts could connect without authentication. Set {password}"
+            ),
+            (false, true) => format!(
+                "peers on other hosts could connect without authentication. Set \
                  {cluster_secret}"
             ),
+            (true, true) => format!(
+                "clients and peers on other hosts could connect without authentication. \
+                 Set {password} and {cluster_secret}"
+            ),
         };
-        let or_else = if lacks_password { "; or require certificates of clients" } else { "" };
+        let or_else = if lacks_password {
+            "; or require client certificates instead of the password"
+        } else {
+            ""
+        };
         Err(refused(format!(
-            "{missing}{or_else}; or listen on 127.0.0.1; or say {insecure} if whoever reaches the \
-             port may have the data"
+            "{missing}{or_else}; or listen on 127.0.0.1; or use {insecure} if \
+             anyone who can reach the port should have full access to the data"
         )))
     }
 }
@@ -197,8 +206,8 @@ impl Advertised {
                 .filter(|(_, exposure)| exposure.address.is_everywhere() && addr.is_empty());
             if let Some((_, exposure)) = everywhere {
                 return Err(format!(
-                    "{} is {}, which is every address of this machine: say with {setting} which \
-                     one others are to use",
+                    "{} is {}, which is a wildcard address; set {setting} to the address at \
+                     which other hosts can reach this node",
                     exposure.place, exposure.address
                 ));
             }
@@ -242,9 +251,9 @@ mod tests {
         let listen = [Listen::only("10.0.0.1:1", [Protocol::Http])];
         let why = exposures(&listen)[0].check(Guards::default(), &words).unwrap_err();
         assert!(why.starts_with("listen is 10.0.0.1:1: clients"), "{why}");
-        assert!(why.contains("give the ticket; or") && why.contains("say open sesame if"), "{why}");
+        assert!(why.contains("Set the ticket; or") && why.contains("use open sesame if"), "{why}");
         let everywhere = exposures(&[Listen::all("[::]:1")]);
         let why = Advertised::default().check(&everywhere, &words).unwrap_err();
-        assert!(why.contains("say with advertise"), "{why}");
+        assert!(why.contains("set advertise to"), "{why}");
     }
 }

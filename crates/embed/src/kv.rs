@@ -119,7 +119,7 @@ impl Put {
 /// A time to live in milliseconds; it can't be zero.
 pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
     let ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-    if ms == 0 { Err(Error::invalid("a key lives for a millisecond at least")) } else { Ok(ms) }
+    if ms == 0 { Err(Error::invalid("the TTL must be at least 1 ms")) } else { Ok(ms) }
 }
 
 fn condition(expected: Option<&Expected>) -> String {
@@ -134,7 +134,7 @@ fn condition(expected: Option<&Expected>) -> String {
 /// The error for a reply that its command can't have. Then the versions of this library and of the
 /// cluster do not match.
 pub(crate) fn odd(reply: &Reply) -> Error {
-    Error::unknown(format!("the reply can't be understood: {reply:?}"))
+    Error::unknown(format!("unexpected reply from the cluster: {reply:?}"))
 }
 
 fn number(reply: &Reply) -> Result<i64, Error> {
@@ -243,7 +243,9 @@ impl Store {
     ) -> Result<Revision, Error> {
         match self.put(Put::new(key, value)).await? {
             Swap::Done(revision) => Ok(revision),
-            Swap::Differs { .. } => Err(Error::unknown("a write without a condition met one")),
+            Swap::Differs { .. } => Err(Error::unknown(
+                "unexpected reply: an unconditional write reported a failed condition",
+            )),
         }
     }
 
@@ -306,7 +308,8 @@ impl Store {
     /// match.
     async fn put_over(&self, put: &Put, wanted: &[u8], ttl: Option<u64>) -> Result<Swap, Error> {
         if put.value.len() + wanted.len() > COMMAND_BYTES_MAX {
-            let text = "the new and the expected value are too large together: expect a revision";
+            let text = "the new and the expected value together exceed the command size limit; \
+                        use Expected::Revision instead of Expected::Value";
             return Err(Error::invalid(text));
         }
         let ttl = ttl.map(|ms| ms.to_string());

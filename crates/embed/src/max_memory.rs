@@ -20,9 +20,9 @@ pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
         let bytes = size::parse(text).map_err(|_| "argument must be a memory value")?;
         let bytes = if bytes == 0 { NONE } else { bytes };
         if on_disk && bytes != NONE {
-            return Err("this node keeps its data on the disk, and has no such limit".to_owned());
+            return Err("maxmemory must be 0, because this node uses the disk engine".to_owned());
         }
-        let node = member.node().ok_or("this node is reading its data back; try again later")?;
+        let node = member.node().ok_or("this node is still loading its data; try again later")?;
         node.limit_memory(bytes);
         Ok(shown(bytes))
     })

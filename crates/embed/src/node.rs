@@ -197,7 +197,7 @@ async fn live(server: &Server, mut orders: watch::Receiver<Order>, ending: &Endi
     })
     .await;
     ending.because(match &end {
-        None => "this node was dropped",
+        None => "the application dropped this Node",
         Some(End::ShutDown) => "this node has been shut down",
         Some(End::Stopped(reason)) => reason,
     });

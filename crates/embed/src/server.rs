@@ -88,14 +88,15 @@ fn way_out(addr: &str, why: &io::Error) -> &'static str {
         port.is_some_and(|port| port < FREE_PORT)
     };
     match why.kind() {
-        io::ErrorKind::AddrInUse => "another process uses it. Choose another address",
+        io::ErrorKind::AddrInUse => "another process is using the port. Choose another address",
         io::ErrorKind::AddrNotAvailable => {
-            "this machine has no such address. Choose another address"
+            "no network interface on this host has that IP address. Choose another \
+             address"
         }
         io::ErrorKind::PermissionDenied if is_low() => {
-            "ports below 1024 are for root. Choose another address"
+            "ports below 1024 require root privileges. Choose another address"
         }
-        _ => "is another process using it? Choose another address",
+        _ => "another process may be using the port. Choose another address",
     }
 }
 

@@ -151,10 +151,10 @@ impl Store {
         let name = args.as_args().at(0);
         let found = command::lookup(name).filter(|spec| !spec.flags.has(Flags::INTERNAL));
         let spec = found.ok_or_else(|| {
-            Error::invalid(format!("there is no command {:?}", String::from_utf8_lossy(name)))
+            Error::invalid(format!("unknown command {:?}", String::from_utf8_lossy(name)))
         })?;
         if !(spec.is_read() || spec.is_write()) {
-            let text = format!("{} is for clients of the Redis protocol only", spec.name);
+            let text = format!("{} is not available in the library; use a Redis client", spec.name);
             return Err(Error::invalid(text));
         }
         self.call(args).await
@@ -178,11 +178,11 @@ impl Store {
     pub(crate) fn owned(&self, args: OwnedArgs) -> Result<OwnedCall, Error> {
         let Options { db, consistency, .. } = self.options;
         if db >= DATABASES {
-            let text = format!("there is no database {db}: they are 0 to {}", DATABASES - 1);
+            let text = format!("database {db} is out of range; use 0 to {}", DATABASES - 1);
             return Err(Error::invalid(text));
         }
         let spec = command::lookup(args.as_args().at(0))
-            .ok_or_else(|| Error::invalid("there is no such command"))?;
+            .ok_or_else(|| Error::invalid("unknown command"))?;
         if !spec.arity_fits(args.as_args().len()) {
             let text = format!("wrong number of arguments for {} {}", spec.name, spec.syntax);
             return Err(Error::invalid(text));
@@ -199,7 +199,9 @@ impl Store {
     pub(crate) fn name(&self) -> Result<Option<Idempotency>, Error> {
         if let Some(key) = &self.options.key {
             if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
-                let text = format!("an idempotency key has 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
+                let text = format!(
+                    "an idempotency key must be 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes long"
+                );
                 return Err(Error::invalid(text));
             }
             return Ok(Some(Idempotency { client: key.clone(), sequence: 0 }));
@@ -239,7 +241,7 @@ impl Store {
         self.link.requests.send(request(sender)).await.map_err(gone)?;
         let lost = |_| {
             let reason = self.link.ending.reason();
-            Error::unknown(format!("the node ended before it answered: {reason}"))
+            Error::unknown(format!("the node stopped before replying: {reason}"))
         };
         answer.await.map_err(lost)
     }
@@ -291,7 +293,8 @@ impl Store {
         answer.map_err(not_changed)?.map_err(|status| match status.stopped {
             Some(reason) => Error::stopped(reason),
             None => Error::NotApplied {
-                reason: format!("the condition did not come true within {timeout:?}").into(),
+                reason: format!("the node's status did not meet the condition within {timeout:?}")
+                    .into(),
                 hint: None,
             },
         })

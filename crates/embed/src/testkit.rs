@@ -163,7 +163,7 @@ impl Cluster {
     /// There is no such node, or it is down.
     pub fn store(&self, name: &str) -> Store {
         let node = self.places.get(name).and_then(|place| place.node.as_ref());
-        node.unwrap_or_else(|| panic!("{name} is down, or there is none")).store()
+        node.unwrap_or_else(|| panic!("node {name} is down or does not exist")).store()
     }
 
     /// The node that leads and can reach a majority; waits until there is one.

@@ -138,7 +138,10 @@ impl Transaction {
                     watches.push(Watch { db, key: key.clone(), revision: *revision, seen: *seen });
                 }
                 Requirement::Watched(watched) if watched.db != db => {
-                    return Err(Error::invalid("the keys were watched in another database"));
+                    return Err(Error::invalid(
+                        "the keys were watched in another database; use the same database for \
+                         the watch and the transaction",
+                    ));
                 }
                 Requirement::Watched(watched) => {
                     let watch = |(key, revision): &(Bytes, u64)| Watch {
@@ -171,7 +174,10 @@ impl Store {
         let calls: Vec<_> = calls.collect::<Result<_, _>>()?;
         if let Some(call) = calls.iter().find(|call| !(call.spec.is_read() || call.spec.is_write()))
         {
-            let text = format!("{} is not about keys: not in a transaction", call.spec.name);
+            let text = format!(
+                "{} is not allowed in a transaction, because it does not read or write keys",
+                call.spec.name
+            );
             return Err(Error::invalid(text));
         }
         let multi = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
@@ -205,7 +211,7 @@ impl Store {
         let keys: Vec<_> =
             keys.into_iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
         if keys.is_empty() {
-            return Err(Error::invalid("there is no key to watch"));
+            return Err(Error::invalid("watch requires at least one key"));
         }
         let name = Bytes::from_static(b"REVISIONS");
         let parts = std::iter::once(&name).chain(&keys);

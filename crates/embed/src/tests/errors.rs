@@ -142,9 +142,9 @@ fn what_the_binary_refuses_to_run_is_refused_here_too() {
         let open = || Builder::new("n1").listen("0.0.0.0:0").bootstrap();
         let refusal = async |builder: Builder| builder.start().await.unwrap_err().to_string();
         let advertised = || open().advertise("localhost:7400");
-        assert!(refusal(advertised()).await.contains("give a password and a cluster_secret; or"));
-        assert!(refusal(advertised().password("x")).await.contains("give a cluster_secret; or"));
-        assert!(refusal(open().insecure()).await.contains("say with advertise"));
+        assert!(refusal(advertised()).await.contains("Set a password and a cluster_secret; or"));
+        assert!(refusal(advertised().password("x")).await.contains("Set a cluster_secret; or"));
+        assert!(refusal(open().insecure()).await.contains("set advertise to"));
         let unclear = Builder::new("n1").listen("7400");
         assert!(refusal(unclear).await.contains("listen is \"7400\": the host is missing"));
         let nowhere = Builder::new("n1").listen("127.0.0.1:0").join(["n2:0"]);

@@ -37,7 +37,9 @@ impl Versioned {
     /// [`Error`].
     pub async fn watch(&self, request: WatchRequest) -> Result<Watch, Error> {
         if request.range.is_empty() {
-            return Err(Error::invalid("the range is empty: its end must be above its first key"));
+            return Err(Error::invalid(
+                "the range is empty: its end key must sort after its start key",
+            ));
         }
         self.on_node(move |local, timeout| async move {
             let progress_notify = request.progress_notify;
@@ -62,7 +64,7 @@ impl Versioned {
 }
 
 fn no_leader() -> Error {
-    let reason = "this node has no leader, so other nodes may know of later changes".into();
+    let reason = "this node can't reach a leader, so the watch may be behind the cluster".into();
     Error::NotApplied { reason, hint: None }
 }
 
