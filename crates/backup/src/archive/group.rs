@@ -148,14 +148,40 @@ pub(super) fn if_intact(
     }
 }
 
-/// All groups that `cluster` has had, the root first. With shards, it reads the start of each
-/// backup.
+/// Returns all groups that `cluster` has had, starting with the root group. For a sharded cluster,
+/// this reads the header of each backup.
+///
+/// An unreadable watermark file is ignored with a warning. That can only shorten the time range
+/// that counts as restorable, but it hides missing files at the end of an archive.
 ///
 /// # Errors
 /// [`ArchiveError`].
 pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>, ArchiveError> {
+    let ends = match ends::read(destination, cluster) {
+        Err(error @ ArchiveError::File { .. }) => {
+            tracing::warn!("warning: ignoring {error}");
+            Vec::new()
+        }
+        ends => ends?,
+    };
+    groups_with_ends(destination, cluster, &ends)
+}
+
+/// Like [`groups`], but fails if the watermark file is unreadable. For callers that must detect
+/// missing files at the end of an archive.
+pub(super) fn groups_strict(
+    destination: &dyn Destination,
+    cluster: &str,
+) -> Result<Vec<Group>, ArchiveError> {
+    groups_with_ends(destination, cluster, &ends::read(destination, cluster)?)
+}
+
+fn groups_with_ends(
+    destination: &dyn Destination,
+    cluster: &str,
+    ends: &[Point],
+) -> Result<Vec<Group>, ArchiveError> {
     let backups = backups_of(destination, cluster)?;
-    let ends = ends::read(destination, cluster)?;
     let with_ends = u16::try_from(ends.len().saturating_sub(1).min(SHARDS_MAX)).unwrap_or(0);
     let known = backups.iter().map(|(name, _)| name.shards).fold(with_ends, u16::max);
     let shards = count_shards(destination, cluster, known)?;

@@ -14,6 +14,7 @@ use quorate_offline::backup::Header;
 use quorate_offline::recover::{Step, Tell};
 
 use super::forks::{Forks, Start};
+use super::group::groups_strict;
 use super::listing::{Way, way_from};
 use super::reading::{Backups, point_of_backup, replay_file};
 use super::spans::{common_spans, named_point};
@@ -72,7 +73,11 @@ pub fn state_at(
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
 ) -> Result<BuiltCluster, ArchiveError> {
-    let mut groups = groups(destination, cluster)?;
+    let mut groups = if target == Target::End {
+        groups_strict(destination, cluster)?
+    } else {
+        groups(destination, cluster)?
+    };
     let aim = target.of_groups(destination, &groups)?;
     groups.iter_mut().for_each(|group| group.ignore_unreadable_after(aim.at_ms));
     let with_times = |error| match error {

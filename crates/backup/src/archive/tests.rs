@@ -156,6 +156,22 @@ fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
 }
 
 #[test]
+fn a_damaged_watermark_file_blocks_only_verification_and_a_restore_to_the_end() {
+    let (dir, place, files) = real();
+    let Run { cluster, end, .. } = &files[1].0;
+    let cluster = cluster.as_str();
+    let damaged = ends::name(cluster);
+    std::fs::write(dir.path().join(&damaged), "").unwrap();
+    let restore = |target| state_at(&place, (cluster, target), None, &mut |_| Ok(()), &mut |_| ());
+
+    assert_eq!(groups(&place, cluster).unwrap().len(), 1);
+    assert_eq!(restore(Target::Until(end.at_ms)).unwrap().root.header.index.0, end.index);
+    assert!(restore(Target::End).unwrap_err().to_string().contains(&damaged));
+    let verified = verify(&place, (cluster, 0), None, &mut |_| ());
+    assert!(verified.unwrap_err().to_string().contains(&damaged));
+}
+
+#[test]
 fn a_file_that_can_not_get_its_name_is_removed() {
     let (dir, place, mut files) = real();
     let (run, File { name, .. }) = files.remove(0);

@@ -10,9 +10,10 @@ use quorate_offline::archive::{LogEntry, Replay};
 use quorate_offline::recover::{Step, Tell};
 
 use super::forks::{Forks, Start};
+use super::group::groups_strict;
 use super::listing::{runs_after, way_from};
 use super::reading::{Backups, point_of, point_of_backup, replay_file};
-use super::{ArchiveError, Group, groups};
+use super::{ArchiveError, Group};
 use crate::{Destination, File, Name};
 
 /// The names of so many files are kept at a time.
@@ -58,7 +59,7 @@ pub fn verify(
     let mut reader = Backups::new(destination, engine_dir);
     let mut results = Vec::new();
     let mut forks = Forks::default();
-    for group in groups(destination, cluster)? {
+    for group in groups_strict(destination, cluster)? {
         let replayed = verify_group((cluster, &group, since_ms), (&mut reader, &mut forks), tell);
         results.push(replayed.map_err(|error| error.in_group(&group))?);
     }
