@@ -209,6 +209,9 @@ fn check_bad_files(place: &str, file: &Path, before: &str) {
         assert!(said.contains("lacks the file after") && said.contains("before entry"), "{said}");
     }
     assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("lacks the files"));
+    let searched = quorate::run(&["backup", "log", place]);
+    assert!(searched.code == Some(1) && searched.err.contains("are missing"), "{searched:?}");
+    assert!(searched.out.lines().any(|line| line.starts_with(before)), "{searched:?}");
     fs::write(file, good).unwrap();
 }
 

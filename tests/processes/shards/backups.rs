@@ -162,6 +162,13 @@ fn check_missing_files(place: &Path, source: &[&str], time: &str) {
         let verified = run(&[&["backup", "verify", "--replay"], source].concat());
         let is_reported = verified.code == Some(1) && verified.err.contains(" of shard 3");
         assert!(!is_reported || not_restored(&end).contains("shard 3: "));
+        if is_reported {
+            let searched = run(&[&["backup", "log"], source].concat());
+            assert!(
+                searched.code == Some(1) && searched.err.contains("entries 3:"),
+                "{searched:?}"
+            );
+        }
         fs::rename(&aside, place.join(name)).unwrap();
         is_reported
     };

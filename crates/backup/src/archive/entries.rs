@@ -63,6 +63,15 @@ impl<'a> Entries<'a> {
         self.end
     }
 
+    /// Returns the entries that should follow the last file according to the group's watermark.
+    /// Call this after [`Entries::read`] has returned `None`.
+    pub fn missing_at_end(&self) -> Option<Gap> {
+        let oldest_backup = self.group.backups.first().map_or(0, |(name, _)| name.index);
+        let reached = self.end.map_or(oldest_backup, |end| end.index);
+        let last = self.group.end.index;
+        (reached < last).then(|| Gap { first: reached + 1, last })
+    }
+
     /// `None` after the last file.
     ///
     /// # Errors

@@ -55,7 +55,7 @@ impl Group {
 
     /// True if the oldest scheduled backup contains the entry `index`, so that retention no longer
     /// keeps the archive up to that entry.
-    pub(super) fn has_expired(&self, index: u64) -> bool {
+    pub fn has_expired(&self, index: u64) -> bool {
         let oldest = self.backups.iter().find(|(_, file)| Name::parse(&file.name).is_some());
         oldest.is_some_and(|(name, _)| index <= name.index)
     }

@@ -172,6 +172,21 @@ fn a_damaged_watermark_file_blocks_only_verification_and_a_restore_to_the_end() 
 }
 
 #[test]
+fn a_search_detects_a_missing_last_file_from_the_watermark() {
+    let (dir, place, files) = real();
+    let (last_run, last_file) = &files[1];
+    let group = Group { cluster: last_run.cluster.clone(), end: last_run.end, ..Group::default() };
+    let missing = || {
+        let mut entries = Entries::since(&place, &group, 0);
+        while entries.read().unwrap().is_some() {}
+        entries.missing_at_end()
+    };
+    assert_eq!(missing(), None);
+    std::fs::remove_file(dir.path().join(&last_file.name)).unwrap();
+    assert_eq!(missing(), Some(Gap { first: last_run.first, last: last_run.end.index }));
+}
+
+#[test]
 fn a_file_that_can_not_get_its_name_is_removed() {
     let (dir, place, mut files) = real();
     let (run, File { name, .. }) = files.remove(0);

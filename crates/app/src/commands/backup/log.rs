@@ -5,8 +5,7 @@ mod writes;
 
 use std::io::Write;
 
-use quorate_api::shards::ShardId;
-use quorate_backup::archive::{self, ArchiveError, Entries, Found, Gap, Point, exact_time};
+use quorate_backup::archive::{self, ArchiveError, Entries, Found, Gap, Group, Point, exact_time};
 use quorate_client::progress;
 use quorate_env::mux::Protocol;
 use quorate_offline::archive::logged;
@@ -29,7 +28,7 @@ const SKIPPED_MAX: usize = 10;
 /// Runs the command.
 ///
 /// # Errors
-/// The place has no archive, or one of its files can't be read.
+/// The place has no archive, or one of its files is missing or unreadable.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LOG, flags, Protocol::Http)?;
@@ -39,7 +38,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
     for group in &groups {
         let entries = Entries::since(&*destination, group, since_ms);
-        let mut log = Log { shard: group.label(), entries, first: None, next: None, skipped: 0 };
+        let mut log = Log { group, entries, first: None, next: None, skipped: 0, has_gap: false };
         log.advance(&filter)?;
         logs.push(log);
     }
@@ -73,18 +72,26 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             "the output is incomplete, because the files named above are unreadable",
         ));
     }
+    if logs.iter().any(|log| log.has_gap) {
+        return Err(failed(
+            "the output is incomplete, because the entries named above are missing from the \
+             archive. To skip an older gap, use --since",
+        ));
+    }
     Ok(())
 }
 
 /// The archive of one group.
 struct Log<'a> {
-    shard: Option<ShardId>,
+    group: &'a Group,
     entries: Entries<'a>,
     /// The first entry that was looked at.
     first: Option<Point>,
     next: Option<Line>,
     /// The number of files that could not be read.
     skipped: usize,
+    /// True if entries are missing that retention should have kept.
+    has_gap: bool,
 }
 
 /// The first writes of an entry that match, and how many more there are.
@@ -97,7 +104,7 @@ struct Line {
 impl Log<'_> {
     /// An entry, as `--before` takes it.
     fn name(&self, index: u64) -> String {
-        self.shard.map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
+        self.group.label().map_or_else(|| index.to_string(), |shard| format!("{shard}:{index}"))
     }
 
     /// Reads the next entry. Reports and skips unreadable files.
@@ -124,9 +131,8 @@ impl Log<'_> {
         {
             let (point, entry) = match found {
                 Found::Entry(point, entry) => (point, entry),
-                Found::Missing(Gap { first, last }) => {
-                    let (first, last) = (self.name(first), self.name(last));
-                    progress::say(&format!("the entries {first} to {last} are missing"));
+                Found::Missing(gap) => {
+                    self.report_gap(gap);
                     continue;
                 }
             };
@@ -140,7 +146,19 @@ impl Log<'_> {
             read.map_err(|error| self.entries.unknown(point.index, error))?;
             self.next = (!writes.is_empty()).then_some(Line { point, writes, more });
         }
+        if self.next.is_none()
+            && let Some(gap) = self.entries.missing_at_end()
+        {
+            self.report_gap(gap);
+        }
         Ok(())
+    }
+
+    fn report_gap(&mut self, gap: Gap) {
+        let first = self.name(gap.first);
+        let last = self.name(gap.last);
+        progress::say(&format!("warning: the entries {first} to {last} are missing"));
+        self.has_gap |= !self.group.has_expired(gap.last);
     }
 
     fn show(&self, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
@@ -149,7 +167,7 @@ impl Log<'_> {
         };
         if json {
             let line = json!({ "index": index, "at_ms": at_ms, "writes": writes, "more": more });
-            let shard = self.shard.map(|shard| ("shard", shard.0.into()));
+            let shard = self.group.label().map(|shard| ("shard", shard.0.into()));
             return Ok(writeln!(out, "{}", output::with(line, shard))?);
         }
         let mut words = Vec::from_iter(writes.iter().map(Shown::to_string));
