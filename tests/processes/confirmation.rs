@@ -44,7 +44,10 @@ fn shards_change_only_after_the_operator_has_agreed() {
     let at = |words: &'static str| Vec::from_iter(words.split(' ').chain(["--addr", addr]));
     let changes = || crate::http::get(addr, "/v1/cluster/shards/changes").unwrap().text();
     tell(&cluster, "SELECT 1; SET job 1");
-    await_dry_run(addr, &["never merged", "Pipelines", "no replicas", "will be empty"]);
+    await_dry_run(
+        addr,
+        &["never merged", "Pipelines", "no replicas", "will be empty", "checks passed"],
+    );
     for answer in ["", "n", "yes please", "\x04"] {
         assert_contains(&at_terminal(&at("shard grow 2"), answer), &[QUESTION, "exit code 1"]);
     }
@@ -56,6 +59,7 @@ fn shards_change_only_after_the_operator_has_agreed() {
     assert_contains(&preview["consequences"].to_string(), &["12182"]);
     assert_contains(&refused(&at("shard split --slots 0,16383 --dry-run")), &["of one shard"]);
     assert_contains(&refused(&at("shard adopt --dry-run")), &["no split"]);
+    assert_contains(&done(&at("shard balance --dry-run")), &["first balance can't be undone"]);
     for line in ["shard split --key foo", "shard balance"] {
         assert_contains(&at_terminal(&at(line), "n"), &["can't be undone", "not confirmed"]);
     }
@@ -64,6 +68,7 @@ fn shards_change_only_after_the_operator_has_agreed() {
         let output = at_terminal(&at(line), "n");
         assert!(!output.contains(QUESTION) && output.contains("exit code 0"), "{line}: {output}");
     }
+    assert!(!done(&at("shard balance --dry-run")).contains("can't be undone"));
 }
 
 #[test]

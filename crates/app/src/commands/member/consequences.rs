@@ -5,7 +5,7 @@ use quorate_client::http::Server;
 use quorate_env::Env;
 use serde_json::Value;
 
-use super::{MEMBERS, find, shards, text, voters_left};
+use super::{MEMBERS, find, members, shards, text, voters_left};
 use crate::commands::shard::{items, voting_shards};
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
@@ -38,6 +38,7 @@ pub(super) async fn of(
         lines.push(format!("The name {id} can't be used again."));
         lines.extend(voters_left(&view, name));
     }
+    lines.extend(unreachable_voters(&view, member));
     let listed = &shards::list(env, server).await;
     let votes = voting_shards(listed, &member["id"]);
     if !votes.is_empty() {
@@ -51,4 +52,36 @@ pub(super) async fn of(
     };
     lines.push(safeguard.to_owned());
     Ok(lines)
+}
+
+/// Returns a warning that names the unreachable voters, other than the member that is `leaving`.
+fn unreachable_voters(view: &Value, leaving: &Value) -> Option<String> {
+    let remaining = members(view).filter(|member| member["node"] != leaving["node"]);
+    let unreachable = remaining.filter(|member| member["voter"] == true && member["alive"] != true);
+    let ids = Vec::from_iter(unreachable.map(|member| text(&member["id"])));
+    match ids.as_slice() {
+        [] => None,
+        [id] => Some(format!("The remaining voter {id} is unreachable.")),
+        ids => Some(format!("The remaining voters {} are unreachable.", ids.join(", "))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_removal_names_the_remaining_voters_that_are_unreachable() {
+        let view = json!({ "members": [
+            { "node": 1, "id": "n1", "voter": true, "alive": true },
+            { "node": 2, "id": "n2", "voter": true, "alive": true },
+            { "node": 3, "id": "n3", "voter": true, "alive": false },
+            { "node": 4, "id": "n4", "voter": false, "alive": false },
+        ] });
+        let warning = |id: &str| unreachable_voters(&view, find(&view, id).unwrap());
+        assert_eq!(warning("n2").unwrap(), "The remaining voter n3 is unreachable.");
+        assert_eq!(warning("n3"), None);
+    }
 }

@@ -8,6 +8,7 @@ use super::{REQUEST, items};
 use crate::failure::Failure;
 
 const NEVER_MERGED: &str = "This can't be undone: shards are never merged.";
+const CHECKS_PASSED: &str = "The cluster's checks passed.";
 
 /// What changes for clients and operators when a cluster gets its first shard.
 const FIRST_SPLIT: [&str; 5] = [
@@ -89,6 +90,8 @@ pub(super) async fn of_growth(
     lines.extend(growth_warnings(watch, before, shards).await);
     if force && let Err(why) = check(watch, "grow", &json!({ "shards": shards })).await {
         lines.push(format!("Without --force, this would fail: {why}"));
+    } else if unchecked.is_none() {
+        lines.push(CHECKS_PASSED.to_owned());
     }
     lines.extend(unchecked);
     Ok(lines)
@@ -108,21 +111,28 @@ pub(super) async fn of_split(
         format!("The slots {slots} move to a new shard."),
         NEVER_MERGED.to_owned(),
         "The split temporarily copies their current shard, so a full cache evicts keys.".to_owned(),
+        unchecked.unwrap_or_else(|| CHECKS_PASSED.to_owned()),
     ];
-    Ok(lines.into_iter().chain(unchecked).collect())
+    Ok(lines.into())
 }
 
-/// Only the first balance is irreversible.
-pub(super) async fn of_balance(watch: &mut Watch<'_>) -> Result<Vec<String>, Failure> {
+/// Returns a warning if the cluster has never been balanced. Later balances are reversible.
+pub(super) async fn first_balance_warning(watch: &mut Watch<'_>) -> Option<&'static str> {
     let listed = &watch.view(REQUEST).await;
     if items(&listed["shards"]).any(|shard| shard["placement"].is_array()) {
-        return Ok(Vec::new());
+        return None;
     }
+    Some(
+        "The first balance can't be undone: each shard is then stored on only as many nodes as \
+         the member policy has voters (3 by default), and the policy can't be removed.",
+    )
+}
+
+pub(super) async fn of_balance(watch: &mut Watch<'_>) -> Result<Vec<String>, Failure> {
+    let Some(warning) = first_balance_warning(watch).await else { return Ok(Vec::new()) };
     let plan = &watch.order("POST /v1/cluster/shards/balance?dry_run=true", &Value::Null).await?;
     let moves = items(&plan["moves"]).filter_map(|it| it["text"].as_str());
-    let effect = "The first balance can't be undone: each shard is then stored on only as many \
-        nodes as the member policy has voters (3 by default), and the policy can't be removed.";
-    Ok(moves.chain([effect]).map(str::to_owned).collect())
+    Ok(moves.chain([warning]).map(str::to_owned).collect())
 }
 
 pub(super) fn of_adoption(before: &Value) -> Result<Vec<String>, Failure> {

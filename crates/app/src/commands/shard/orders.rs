@@ -138,7 +138,8 @@ fn show(result: &Value, output: Output, out: &mut dyn Write) -> Result<(), Failu
     if output == Output::Json {
         return Ok(writeln!(out, "{result}")?);
     }
-    let lines = items(&result["moves"]).map(|it| &it["text"]).chain([&result["done"]]);
+    let moves = items(&result["moves"]).map(|it| &it["text"]);
+    let lines = moves.chain(items(&result["consequences"])).chain([&result["done"]]);
     Ok(lines.filter_map(Value::as_str).try_for_each(|line| writeln!(out, "{}", plain(line)))?)
 }
 
@@ -214,7 +215,12 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
         (_, _, false) => "the moves are ordered",
         (_, _, true) => "no move is left",
     };
-    Ok(json!({ "done": done, "moves": planned["moves"] }))
+    let result = json!({ "done": done, "moves": planned["moves"] });
+    if !dry_run {
+        return Ok(result);
+    }
+    let warnings = Vec::from_iter(consequences::first_balance_warning(&mut watch).await);
+    Ok(output::with(result, Some(("consequences", json!(warnings)))))
 }
 
 /// How many of the `planned` moves have not brought their shard to its new machine.
