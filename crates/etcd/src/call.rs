@@ -104,10 +104,12 @@ impl Call {
             false => ETCD_STRANGER_CALLS_MAX,
         };
         if peer.calls.get() >= calls_max {
-            let why = format!("this connection may have {calls_max} calls at a time");
+            let why =
+                format!("this connection has reached its limit of {calls_max} calls at a time");
             return Err(Status::TOO_MANY_REQUESTS.because(why));
         } else if server.calls.get() >= ETCD_CALLS_MAX {
-            let why = format!("a node serves {ETCD_CALLS_MAX} calls at a time");
+            let why =
+                format!("this node has reached its limit of {ETCD_CALLS_MAX} calls at a time");
             return Err(Status::NODE_IS_BUSY.because(why));
         }
         let (server, peer) = (Rc::clone(server), Rc::clone(peer));
@@ -146,7 +148,9 @@ impl Call {
 
     async fn only_request(&self, wire: &dyn Wire) -> Result<Bytes, Status> {
         let request = self.in_time(poll_fn(|cx| wire.poll_receive(cx, self.request_bytes_max())));
-        request.await?.ok_or_else(|| Status::invalid("the call has ended without a request"))
+        request
+            .await?
+            .ok_or_else(|| Status::invalid("the client closed the call without sending a request"))
     }
 
     /// Waits for the client, but not for ever. Most requests are there at once, and need no timer.
@@ -160,8 +164,12 @@ impl Call {
                 return Poll::Ready(request);
             }
             let overdue = overdue.get_or_insert_with(|| self.server.env.clock.sleep(REQUEST_TIME));
-            let late =
-                || Status::new(Code::DeadlineExceeded, "the client has stalled for too long");
+            let late = || {
+                Status::new(
+                    Code::DeadlineExceeded,
+                    "timed out waiting for the client to send a request or read a response",
+                )
+            };
             overdue.as_mut().poll(cx).map(|()| Err(late()))
         })
         .await
@@ -194,7 +202,7 @@ impl Call {
                 self.note(Record::of_revoked_login);
             }
             // The client logs in again, and repeats its call.
-            Status::INVALID_TOKEN.because("this login has ended")
+            Status::INVALID_TOKEN.because("the login is no longer valid; authenticate again")
         })
     }
 
@@ -227,7 +235,8 @@ impl Call {
             return Ok(rights);
         }
         self.note(|| Record::new(Subject::Denial, self.method.path()).with("the role root"));
-        Err(Status::PERMISSION_DENIED.because("this needs the role root, or all rights"))
+        Err(Status::PERMISSION_DENIED
+            .because("this call requires the role root, or a user with all permissions"))
     }
 
     /// Does an administrator's `work` on the present state, and records it.
@@ -360,7 +369,7 @@ impl Call {
 }
 
 fn cut_off() -> Status {
-    Status::NO_LEADER.because("this node is cut off from the majority: ask another node")
+    Status::NO_LEADER.because("this node is cut off from the majority of voters: ask another node")
 }
 
 fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
@@ -384,7 +393,10 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
         // For etcdctl, only this refusal of a probe's certificate means that the node is healthy.
         let is_named = !peer.origin.certified_names.is_empty();
         let status = if is_named { Status::PERMISSION_DENIED } else { Status::NO_USER };
-        status.because("this node asks for a user: log in, or show a user's certificate")
+        status.because(
+            "authentication is required: log in, or present a client certificate that identifies \
+             a user",
+        )
     })
 }
 

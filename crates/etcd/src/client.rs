@@ -71,8 +71,11 @@ impl Client {
     /// # Errors
     /// `value` has characters that a header can't have.
     pub fn set_metadata(&mut self, name: &'static str, value: &str) -> Result<(), Status> {
-        let value = HeaderValue::try_from(value)
-            .map_err(|_| Status::invalid(format!("the value of {name} is not printable")))?;
+        let value = HeaderValue::try_from(value).map_err(|_| {
+            Status::invalid(format!(
+                "the value of the header {name} contains unprintable characters"
+            ))
+        })?;
         self.metadata.insert(HeaderName::from_static(name), value);
         Ok(())
     }
@@ -105,7 +108,7 @@ impl Client {
         drop(sender.0.send_data(framed(request), true));
         let response = receiver.next().await?;
         let is_last = receiver.next::<R>().await?.is_none();
-        response.filter(|_| is_last).ok_or_else(|| broken("there is not exactly one response"))
+        response.filter(|_| is_last).ok_or_else(|| broken("expected exactly one response message"))
     }
 
     /// Begins a call with any number of requests and responses.
@@ -122,10 +125,12 @@ impl Client {
     /// The connection has failed, or `path` is not a path.
     pub async fn open_path(&self, path: &'static str) -> Result<(Sender, Receiver), Status> {
         let mut uri = self.origin.clone().into_parts();
-        uri.path_and_query = Some(path.try_into().map_err(|_| Status::invalid("not a path"))?);
+        uri.path_and_query =
+            Some(path.try_into().map_err(|_| Status::invalid("the gRPC method path is invalid"))?);
         let mut request = Request::new(());
         *request.method_mut() = http::Method::POST;
-        *request.uri_mut() = Uri::from_parts(uri).map_err(|_| Status::invalid("not a path"))?;
+        *request.uri_mut() =
+            Uri::from_parts(uri).map_err(|_| Status::invalid("the gRPC method path is invalid"))?;
         *request.headers_mut() = self.metadata.clone();
         let mut connection = self.connection.clone().ready().await.map_err(lost)?;
         let (head, stream) = connection.send_request(request, false).map_err(lost)?;
@@ -204,7 +209,7 @@ impl Receiver {
                 self.stage = match Status::read(&head.headers) {
                     Some(result) => Stage::Ended(result),
                     None if head.status.is_success() => Stage::Body(body),
-                    None => return Err(broken(format_args!("its status is {}", head.status))),
+                    None => return Err(broken(format_args!("the HTTP status is {}", head.status))),
                 };
             }
             Stage::Body(body) => {
@@ -217,9 +222,9 @@ impl Receiver {
                 trailers
                     .as_ref()
                     .and_then(Status::read)
-                    .ok_or_else(|| broken("it has no status"))??;
+                    .ok_or_else(|| broken("the gRPC status is missing"))??;
                 if self.deframer.held_bytes() > 0 {
-                    return Err(broken("it ends within a message"));
+                    return Err(broken("the stream ended in the middle of a message"));
                 }
                 self.stage = Stage::Ended(Ok(()));
             }
@@ -235,5 +240,5 @@ fn lost(error: h2::Error) -> Status {
 }
 
 fn broken(why: impl std::fmt::Display) -> Status {
-    Status::new(Code::Internal, format!("the answer is not one of etcd's API: {why}"))
+    Status::new(Code::Internal, format!("the server did not send a valid etcd API response: {why}"))
 }

@@ -103,7 +103,8 @@ pub async fn serve(
 
 fn only_post(head: &Parts, method: Method) -> Result<Method, Status> {
     let text = if head.headers.contains_key(header::UPGRADE) {
-        "Quorate has no WebSocket: use POST, whose response is a stream of lines, or gRPC"
+        "Quorate does not support WebSocket: use gRPC, or a POST request, which streams one JSON \
+         message per line"
     } else {
         "Method Not Allowed: use POST"
     };

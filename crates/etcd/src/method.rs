@@ -91,7 +91,7 @@ const ELSEWHERE: [(&str, &str, &str); 3] = [
     (
         "/etcdserverpb.Maintenance/Downgrade",
         "maintenance/downgrade",
-        "to go back, use `quorate backup restore` with a backup from before the upgrade",
+        "to downgrade, use `quorate backup restore` with a backup from before the upgrade",
     ),
 ];
 
@@ -130,7 +130,7 @@ impl Method {
 
 fn missing(path: &str, known: Option<&(&str, &str, &str)>) -> Status {
     let text = match known {
-        Some((_, _, our_way)) => format!("Quorate does not serve {path}: {our_way}"),
+        Some((_, _, our_way)) => format!("Quorate does not support {path}: {our_way}"),
         None => format!("unknown method {path}"),
     };
     Status::new(Code::Unimplemented, text)

@@ -177,11 +177,14 @@ async fn send<M: Message>(
 }
 
 fn too_large(is_of_write: bool) -> Status {
-    let text = format!("the response would have more than {OUTPUT_BYTES_MAX} bytes");
+    let text = format!("the response would exceed {OUTPUT_BYTES_MAX} bytes");
     if is_of_write {
-        return Error::unknown(format!("this was executed, but {text}")).into();
+        return Error::unknown(format!("the request was executed, but {text}")).into();
     }
-    Status::new(Code::ResourceExhausted, format!("{text}: ask for less at a time, with a limit"))
+    Status::new(
+        Code::ResourceExhausted,
+        format!("{text}: set a limit to request fewer keys at a time"),
+    )
 }
 
 /// `header` as the field of a response about `revision`.

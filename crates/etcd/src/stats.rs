@@ -105,13 +105,13 @@ impl Server {
     pub fn describe(&self, figures: &mut Figures) {
         let stats = &self.stats;
         figures.gauge("etcd_connections", "Open gRPC connections.", stats.connections.get());
-        let help = "Calls of etcd's API under way; a stream of watchers is one.";
+        let help = "etcd API calls in progress. A watch stream counts as one call.";
         figures.gauge("etcd_open_calls", help, self.calls.get());
-        figures.begin("etcd_calls_total", Kind::Counter, "Calls of etcd's API by method.");
+        figures.begin("etcd_calls_total", Kind::Counter, "etcd API calls, by method.");
         for (method, it) in stats.used() {
             figures.labelled(&[("method", &format!("{method:?}"))], it.begun.get());
         }
-        let help = "Calls of etcd's API that have failed or were cancelled, by gRPC's code.";
+        let help = "etcd API calls that failed or were cancelled, by gRPC status code.";
         figures.begin("etcd_failures_total", Kind::Counter, help);
         for code in Code::all() {
             let count = stats.failures.get(code as usize).map_or(0, Cell::get);
@@ -119,7 +119,7 @@ impl Server {
                 figures.labelled(&[("code", &format!("{code:?}"))], count);
             }
         }
-        let help = "Time for which calls of etcd's API on keys and leases waited for the cluster.";
+        let help = "Time that etcd API calls on keys and leases spent waiting for the cluster.";
         figures.histogram("etcd_key_duration_seconds", help, &stats.durations);
         figures.add_aliases(aliases::of(&self.api.status(), figures, stats));
     }

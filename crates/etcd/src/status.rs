@@ -151,7 +151,8 @@ impl Status {
 
     /// A request has more bytes than it may.
     pub fn too_large(bytes_max: usize) -> Self {
-        Self::TOO_LARGE.because(format_args!("this message may have {bytes_max} bytes"))
+        Self::TOO_LARGE
+            .because(format_args!("the size limit for this request is {bytes_max} bytes"))
     }
 
     pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Self {

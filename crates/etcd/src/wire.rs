@@ -133,7 +133,7 @@ fn each_field(mut message: &[u8], visit: &mut Visit<'_>) -> Result<(), Status> {
         }
         let length = usize::try_from(decode_varint(&mut message).map_err(undecodable)?);
         let parts = length.ok().and_then(|length| message.split_at_checked(length));
-        let (field, rest) = parts.ok_or_else(|| undecodable("a field is cut off"))?;
+        let (field, rest) = parts.ok_or_else(|| undecodable("a field is truncated"))?;
         visit(tag, field)?;
         message = rest;
     }

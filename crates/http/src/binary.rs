@@ -64,7 +64,7 @@ impl<'de> Visitor<'de> for BinaryVisitor {
             Some((name, text)) if name == "base64" && map.next_key::<String>()?.is_none() => {
                 let bytes = BASE64_STANDARD.decode(text);
                 bytes.map(|bytes| Binary(bytes.into())).map_err(|error| {
-                    A::Error::custom(format_args!("this is not base64 with padding ({error})"))
+                    A::Error::custom(format_args!("the value is not valid padded base64 ({error})"))
                 })
             }
             _ => Err(A::Error::custom(r#"an object must be {"base64":"..."}"#)),

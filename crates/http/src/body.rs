@@ -37,15 +37,16 @@ pub(crate) async fn read(
     let mut length = 0_usize;
     let mut body = body;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Problem::bad("The body ended too early. Send it again."))?;
+        let frame = frame
+            .map_err(|_| Problem::bad("The request body is incomplete. Send the request again."))?;
         let Ok(data) = frame.into_data() else { continue };
         length = length.saturating_add(data.len());
         if length > bytes_max {
             return Err(too_large(bytes_max));
         }
         if !reserved.grow(data.len()) {
-            let detail = "Nothing was changed: too many bytes of unfinished requests wait on this \
-                          node. Send it again later, and slower.";
+            let detail = "Nothing was changed: this node has reached its memory limit for \
+                          unfinished requests. Retry later, at a lower rate.";
             return Err(Problem::new(ProblemKind::Overloaded, detail));
         }
         pieces = pieces.with(data);
@@ -54,7 +55,10 @@ pub(crate) async fn read(
 }
 
 fn too_large(bytes_max: usize) -> Problem {
-    let detail = format!("The body has more than {bytes_max} bytes. Split it over several keys.");
+    let detail = format!(
+        "The request body exceeds the limit of {bytes_max} bytes. Split the data across several \
+         keys or requests."
+    );
     Problem::new(ProblemKind::TooLarge, detail)
 }
 

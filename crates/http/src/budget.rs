@@ -77,8 +77,8 @@ impl Budget {
 
     fn too_large(&self) -> Problem {
         let detail = format!(
-            "The answer would have more than {} bytes of JSON. Ask for less at a time, or get \
-             values as raw bytes, one by one.",
+            "The JSON response would exceed the limit of {} bytes. Request less data at a time, \
+             or read each value separately as raw bytes.",
             self.all
         );
         Problem::new(ProblemKind::TooLarge, detail)
@@ -86,8 +86,8 @@ impl Budget {
 
     fn take(&self, bytes: usize) -> Result<Reserved, Problem> {
         let mut reserved = self.reserve();
-        let detail = "Nothing was changed: too many answers wait for clients that read slowly. \
-                      Send it again later.";
+        let detail = "Nothing was changed: this node has reached its memory limit for responses \
+                      that slow clients have not read yet. Retry later.";
         let is_taken = reserved.grow(bytes);
         is_taken.then_some(reserved).ok_or_else(|| Problem::new(ProblemKind::Overloaded, detail))
     }

@@ -286,8 +286,7 @@ impl Client {
             Ok(()) => Ok(near),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(stopped().into()),
             Err(mpsc::error::TrySendError::Full(_)) => {
-                Err(Error::Overloaded { reason: "too many requests wait for this node".into() }
-                    .into())
+                Err(Error::Overloaded { reason: "this node's request queue is full".into() }.into())
             }
         }
     }
@@ -467,8 +466,8 @@ impl Client {
             Error::Unknown { reason } => Problem::new(
                 ProblemKind::Unknown,
                 format!(
-                    "The change may have taken effect, or may do so later: {reason}. Look at the \
-                     members before you ask again."
+                    "The change may have taken effect, or may do so later: {reason}. Check the \
+                     member list before you retry."
                 ),
             ),
             error => error.into(),
@@ -520,7 +519,7 @@ pub(crate) fn command(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<Own
 
 /// The user of a request was deleted, or has other rights than it had at the beginning.
 fn changed() -> Problem {
-    let detail =
-        "Nothing was changed: the rights of this user have changed. Send the request again.";
+    let detail = "Nothing was changed: the user's permissions changed while the request was in \
+                  progress. Send the request again.";
     Problem::new(ProblemKind::Unauthorized, detail)
 }

@@ -34,9 +34,9 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 }
 
 const JOIN: &str =
-    r#"{"addr":"host:port","id":"name","learner":false}, where all but addr may be missing"#;
-const REPLACE: &str = r#"{"addr":"host:port","id":"name"}, where id may be missing"#;
-const TRANSFER: &str = r#"{"to":"name"}, or nothing for the most advanced voter"#;
+    r#"{"addr":"host:port","id":"name","learner":false}, where only addr is required"#;
+const REPLACE: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
+const TRANSFER: &str = r#"{"to":"name"}, or no body to select the most up-to-date voter"#;
 
 async fn node(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;

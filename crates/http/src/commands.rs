@@ -34,17 +34,17 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 }
 
 /// For each command that was sent, when the connection ends before its reply.
-const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the node has not \
-    replied, because it has no leader or is stopping, the user's rights have changed, or CLIENT \
-    KILL was sent";
+const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the node did not reply, \
+                          because it has no leader or is stopping, the user's permissions \
+                          changed, or CLIENT KILL closed the connection";
 
 async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();
     query::none(&head.uri)?;
     if idempotency::of(&head.headers)?.is_some() {
         return Err(Problem::bad(
-            "Commands take no Idempotency-Key. Leave it out; \"watch\" makes it safe to send them \
-             again.",
+            "/v1/commands does not support Idempotency-Key. Remove the header, and use the \
+             \"watch\" field to make retries safe.",
         ));
     }
     let peer = head.extensions.remove::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
@@ -88,7 +88,9 @@ async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
     let why = match link.error().await {
         Ok(None) => return Ok(()),
         Ok(Some(error)) => error,
-        Err(Broken::Closed) => "the node has closed the connection of this request".to_owned(),
+        Err(Broken::Closed) => {
+            "the node closed the internal Redis connection for this request".to_owned()
+        }
         Err(Broken::Malformed) => return Err(Problem::unexpected_reply()),
     };
     let kind = match why.split(' ').next() {
@@ -117,14 +119,19 @@ async fn watch(client: &Client, link: &mut Link, db: u8, all: &[Watch]) -> Resul
     let Reply::Array(revisions) = reply else { return Err(Problem::unexpected_reply()) };
     for (at, watch) in all.iter().enumerate() {
         if revisions.get(at) != Some(&Reply::Int(watch.revision)) {
-            return Err(changed(&format!("the key of watch[{at}] is not at that revision")));
+            return Err(changed(&format!(
+                "the key in watch[{at}] is not at the expected revision"
+            )));
         }
     }
     Ok(())
 }
 
 fn changed(why: &str) -> Problem {
-    let detail = format!("Nothing was changed: {why}. Read it again, and decide anew.");
+    let detail = format!(
+        "Nothing was changed: {why}. Read the key again, and retry with its current revision if \
+         the change still applies."
+    );
     Problem::new(ProblemKind::PreconditionFailed, detail)
 }
 
@@ -148,8 +155,8 @@ async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
         Broken::Malformed => Problem::unexpected_reply(),
         Broken::Closed => Problem::new(
             ProblemKind::Unknown,
-            "The transaction may have taken effect, or may yet: the node has not replied. Read \
-             before you send it again.",
+            "The node did not reply, so the transaction may have taken effect, or may do so \
+             later. Read the keys before you retry.",
         ),
     };
     link.send(&[b"EXEC"]);
@@ -159,7 +166,7 @@ async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
     }
     match link.line().await.map_err(broken)? {
         (b'*', length) if length == count.to_string() => replies(link, count, output).await,
-        (b'_', _) => Err(changed("a watched key was changed meanwhile")),
+        (b'_', _) => Err(changed("a watched key was modified concurrently")),
         (b'-', of_all) => {
             for error in errors {
                 output.begin_reply();

@@ -30,11 +30,12 @@ impl Condition {
             (Some(tags), None) => Self::of_match(&tags),
             (None, Some(tags)) if tags.trim() == "*" => Ok(Self::Absent),
             (None, Some(_)) => Err(Problem::bad(
-                "If-None-Match on a PUT can only be * (the key must not exist). To write only over \
-                 a certain revision, send it as If-Match.",
+                "If-None-Match on a PUT can only be * (the key must not exist). To overwrite only \
+                 a specific revision, send that revision in If-Match.",
             )),
             (Some(_), Some(_)) => Err(Problem::bad(
-                "If-Match and If-None-Match exclude each other on a PUT. Send one of them.",
+                "If-Match and If-None-Match are mutually exclusive on a PUT. Send only one of \
+                 them.",
             )),
         }
     }
@@ -58,7 +59,10 @@ impl Condition {
             return Ok(Self::Exists);
         }
         if tag.contains(',') {
-            return Err(Problem::bad("If-Match takes one ETag on a write. Send the one you read."));
+            return Err(Problem::bad(
+                "If-Match accepts only one ETag on a write. Send the ETag from your last read of \
+                 the key.",
+            ));
         }
         Ok(revision(tag).map_or(Self::Never, Self::Revision))
     }
@@ -127,8 +131,8 @@ pub(crate) fn failed(current: Option<u64>) -> Problem {
         .with_revision(current),
         None => Problem::new(
             ProblemKind::PreconditionFailed,
-            "Nothing was changed: no revision looks like the ETag in If-Match. Send the ETag of a \
-             GET, in its quotes.",
+            "Nothing was changed: the ETag in If-Match is not a valid revision. Send the ETag \
+             that a GET returned, including its quotes.",
         ),
     }
 }
@@ -160,9 +164,11 @@ fn revision(tag: &str) -> Option<u64> {
 fn value(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, Problem> {
     let mut joined: Option<String> = None;
     for value in headers.get_all(name) {
-        let value = value
-            .to_str()
-            .map_err(|_| Problem::bad(format!("The header {name} is not text. Correct it.")))?;
+        let value = value.to_str().map_err(|_| {
+            Problem::bad(format!(
+                "The {name} header is invalid. Use only printable ASCII characters."
+            ))
+        })?;
         joined =
             Some(joined.map_or_else(|| value.to_owned(), |before| format!("{before},{value}")));
     }

@@ -104,11 +104,11 @@ fn disks_of_others(figures: &Figures) -> impl Iterator<Item = Finding> {
             return Finding::new(
                 &what,
                 State::Wrong,
-                "it is full",
-                "free some disk space; it goes on by itself",
+                "the disk is full",
+                "free some disk space; the node then resumes automatically",
             );
         }
-        let found = format!("its slowest recent write took {}", duration::rounded(delay));
+        let found = format!("the slowest recent disk write took {}", duration::rounded(delay));
         rules::judged_fsync(&what, u64::try_from(delay.as_micros()).unwrap_or(u64::MAX), found)
     })
 }

@@ -12,7 +12,7 @@ use crate::error::Problem;
 /// The text is not a time from `least` on.
 pub(crate) fn from(least: Duration, name: &str, text: &str) -> Result<Duration, Problem> {
     duration::parse(text, Some(SECOND), least..=LONGEST)
-        .map_err(|advice| Problem::bad(format!("{name}={text} is not possible: {advice}.")))
+        .map_err(|advice| Problem::bad(format!("{name}={text} is invalid: {advice}.")))
 }
 
 /// The milliseconds in `text`, above zero.

@@ -50,8 +50,8 @@ impl ProblemKind {
         use StatusCode as S;
         match self {
             Self::BadRequest => (S::BAD_REQUEST, "bad-request", "The request is not understood"),
-            Self::Unauthorized => (S::UNAUTHORIZED, "unauthorized", "A password is needed"),
-            Self::Forbidden => (S::FORBIDDEN, "forbidden", "The user may not do this"),
+            Self::Unauthorized => (S::UNAUTHORIZED, "unauthorized", "Authentication is required"),
+            Self::Forbidden => (S::FORBIDDEN, "forbidden", "Permission is denied"),
             Self::ForeignOrigin => {
                 (S::FORBIDDEN, "foreign-origin", "Pages of other sites may not write")
             }
@@ -83,7 +83,7 @@ impl ProblemKind {
                 "idempotency-conflict",
                 "The idempotency key belongs to another request",
             ),
-            Self::Internal => (S::INTERNAL_SERVER_ERROR, "internal", "This is a fault of ours"),
+            Self::Internal => (S::INTERNAL_SERVER_ERROR, "internal", "An internal error occurred"),
             Self::NotReady => (S::SERVICE_UNAVAILABLE, "not-ready", "This node is not ready"),
             Self::NotApplied => (S::SERVICE_UNAVAILABLE, "not-applied", "Nothing was changed"),
             Self::Unknown => (S::SERVICE_UNAVAILABLE, "unknown", "The outcome is unknown"),
@@ -160,8 +160,8 @@ impl Problem {
 
     /// The node's answer has a form that its contract does not allow.
     pub(crate) fn unexpected_reply() -> Self {
-        let detail = "The node's answer was not understood; a write may have taken effect. Please \
-                      report it.";
+        let detail = "The node produced an unexpected internal reply; a write may have taken \
+                      effect. Please report this bug.";
         Self::new(ProblemKind::Internal, detail)
     }
 
@@ -202,18 +202,20 @@ impl From<Error> for Problem {
             Error::Unknown { reason } => Self::new(
                 ProblemKind::Unknown,
                 format!(
-                    "A write may have taken effect, or may yet: {reason}. Read before you write \
-                     again, or send writes with an Idempotency-Key, which makes repeating safe."
+                    "A write may have taken effect, or may do so later: {reason}. Read the key \
+                     before you write again, or send writes with an Idempotency-Key, which makes \
+                     retries safe."
                 ),
             ),
             Error::Overloaded { reason } => Self::new(
                 ProblemKind::Overloaded,
-                format!("Nothing was changed: {reason}. Send it again later, and slower."),
+                format!("Nothing was changed: {reason}. Retry later, at a lower rate."),
             ),
             Error::Stopped { reason } => Self::new(
                 ProblemKind::Stopped,
                 format!(
-                    "Nothing was changed: {reason}. Ask another node; this one needs a restart."
+                    "Nothing was changed: {reason}. Send the request to another node; this node \
+                     needs a restart."
                 ),
             ),
         };
@@ -233,8 +235,8 @@ impl From<Refusal> for Problem {
             }
             Refusal::Compacted { revision } => {
                 let detail = format!(
-                    "The history before revision {revision} is compacted. Read the present keys, \
-                     and go on from their revision."
+                    "The history before revision {revision} has been compacted. Read the current \
+                     keys, and resume from the revision of that response."
                 );
                 let problem = Self::new(ProblemKind::Compacted, detail);
                 return problem.with_revision(revision.unsigned_abs());
@@ -271,8 +273,8 @@ impl From<ReplyError> for Problem {
         match code {
             ErrorCode::WrongType => Self::new(
                 ProblemKind::WrongType,
-                "The key holds no string. Use the Redis protocol on the same port for its type, or \
-                 delete the key first.",
+                "The key's value is not a string. Use the Redis protocol on the same port to \
+                 access other types, or delete the key first.",
             ),
             ErrorCode::Oom => Self::new(
                 ProblemKind::OutOfMemory,
@@ -283,8 +285,9 @@ impl From<ReplyError> for Problem {
             ),
             ErrorCode::Conflict => Self::new(
                 ProblemKind::IdempotencyConflict,
-                "Nothing was changed: this Idempotency-Key was sent before with another request. \
-                 Take a new key for each request; repeat a key only with the same request.",
+                "Nothing was changed: this Idempotency-Key was already used for a different \
+                 request. Use a new key for each request, and reuse a key only to retry the same \
+                 request.",
             ),
             ErrorCode::NoAuth | ErrorCode::WrongPass => {
                 Self::new(ProblemKind::Unauthorized, message).with_header(

@@ -78,7 +78,7 @@ fn place(text: &str) -> Result<EventPlace, Problem> {
         Some(EventPlace { run, number: number.parse().ok()? })
     });
     parsed.ok_or_else(|| {
-        Problem::bad("This is not the id of an event. Send the last id that you received, or none.")
+        Problem::bad("The event ID is invalid. Send the last ID that you received, or omit the ID.")
     })
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/cluster/shards/adopt", post(adopt))
 }
 
-const GROW: &str = r#"{"shards":8,"force":false}, where force may be missing"#;
+const GROW: &str = r#"{"shards":8,"force":false}, where force is optional"#;
 const SPLIT: &str = r#"{"slots":"100-199,5000"}"#;
 
 /// What is under way, as JSON.
@@ -126,7 +126,8 @@ async fn split(Through(client): Through, request: Request) -> Result<Response, P
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
     let Split { slots } = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
-    let slots = slots.parse().map_err(|why| Problem::bad(format!("\"slots\" is wrong: {why}.")))?;
+    let slots =
+        slots.parse().map_err(|why| Problem::bad(format!("\"slots\" is invalid: {why}.")))?;
     give(&client, if dry_run { Order::CheckSplit(slots) } else { Order::Split(slots) }).await
 }
 
@@ -147,8 +148,9 @@ async fn adopt(Through(client): Through, uri: Uri) -> Result<Response, Problem> 
     if query::caution(&uri)? != Caution::Force {
         client.may_ask(&AdminRequest::Shards(Order::Adopt))?;
         return Err(Problem::bad(
-            "This loses whatever the new shard has accepted. If a majority of its machines is lost \
-             for good, add ?force=true.",
+            "Returning the slots to the original shard loses all writes that the new shard has \
+             accepted. If a majority of the new shard's voters is permanently lost, add \
+             ?force=true to confirm.",
         ));
     }
     give(&client, Order::Adopt).await

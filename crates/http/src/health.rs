@@ -108,9 +108,7 @@ async fn current(client: &Client, status: &Status) -> Check {
     let (ok, detail) = match client.read(read, Consistency::Linearizable).await {
         Ok(_) if lost.is_empty() || led.is_empty() => (true, "reads see every write".to_owned()),
         Ok(_) => (true, "reads see every write, in the shards that have a leader".to_owned()),
-        Err(problem) => {
-            (false, format!("a linearizable read was not served: {}", problem.detail()))
-        }
+        Err(problem) => (false, format!("a linearizable read failed: {}", problem.detail())),
     };
     Check { name: "current", ok, detail }
 }
@@ -145,12 +143,12 @@ fn shards(status: &Status) -> Option<Check> {
             return None;
         }
         let failed = member.into_iter().flat_map(checks).find(|check| !check.ok);
-        let lacks_vote = || (!votes).then(|| "this node has no vote yet".to_owned());
+        let lacks_vote = || (!votes).then(|| "this node is not a voter yet".to_owned());
         let why = failed.map(|check| check.detail).or_else(lacks_vote)?;
         Some(format!("shard {}: {why}", shard.shard))
     });
     let (count, ok) = (status.shards.len(), failure.is_none());
-    let detail = failure.unwrap_or_else(|| format!("all {count} are ready"));
+    let detail = failure.unwrap_or_else(|| format!("all {count} shards are ready"));
     (count > 0 && !status.loading).then_some(Check { name: "shards", ok, detail })
 }
 
@@ -184,7 +182,11 @@ fn checks(status: &Status) -> Vec<Check> {
     let check = |name, ok, detail| Check { name, ok, detail };
     if status.loading {
         // The node does not know yet which node leads, or how many entries it has missed.
-        return vec![check("loaded", false, "this node is reading its data back".to_owned())];
+        return vec![check(
+            "loaded",
+            false,
+            "this node is reading its data back from disk".to_owned(),
+        )];
     }
     let running = match (status.role, &status.stopped) {
         (Role::Stopped, why) => {
@@ -195,7 +197,7 @@ fn checks(status: &Status) -> Vec<Check> {
     };
     let member = match status.role {
         Role::Waiting => {
-            let what = status.waits_for.as_deref().unwrap_or("its log says what it waits for");
+            let what = status.waits_for.as_deref().unwrap_or("see the node's log for the reason");
             check("member", false, format!("this node is in no cluster yet: {what}"))
         }
         role => check("member", true, role.as_str().to_owned()),
@@ -220,7 +222,7 @@ fn checks(status: &Status) -> Vec<Check> {
     let writable = match &status.read_only {
         None if let Some(alarm) = status.refusal() => alarm.text.clone(),
         None if status.is_over_memory() => {
-            "writes that grow the data are refused: the memory limit is reached".to_owned()
+            "writes that add data are refused: the memory limit is reached".to_owned()
         }
         None => "writes are accepted".to_owned(),
         Some(why) => format!("reads only: {why}"),

@@ -19,11 +19,14 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Idempotency>, Problem> {
     let mut values = headers.get_all(NAME).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
-        return Err(Problem::bad("There are two Idempotency-Key headers. Send one."));
+        return Err(Problem::bad(
+            "The request has more than one Idempotency-Key header. Send only one.",
+        ));
     }
     let limit = limits::IDEMPOTENCY_KEY_BYTES_MAX;
     if value.is_empty() || value.len() > limit {
-        let detail = format!("An Idempotency-Key has 1 to {limit} bytes. A UUID will do.");
+        let detail =
+            format!("An Idempotency-Key must be 1 to {limit} bytes long. Use a UUID, for example.");
         return Err(Problem::bad(detail));
     }
     // A key stands for one request, so there are no sequence numbers.

@@ -73,7 +73,8 @@ fn reference() -> Ready<Response> {
 /// There is nothing at this path.
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
 pub(crate) fn no_such_path(uri: Uri) -> Ready<Problem> {
-    let detail = format!("There is nothing at {}. GET / lists what there is.", uri.path());
+    let detail =
+        format!("There is nothing at {}. GET / lists the available endpoints.", uri.path());
     ready(Problem::new(ProblemKind::NoSuchPath, detail))
 }
 
@@ -84,12 +85,12 @@ pub(crate) fn method_not_allowed(method: Method, uri: Uri) -> Ready<Problem> {
     let capitals = method.as_str().to_ascii_uppercase();
     let is_known = ["GET", "PUT", "POST", "DELETE", "HEAD"].contains(&capitals.as_str());
     let advice = if is_known && capitals != method.as_str() {
-        format!("Methods are written in capitals: {capitals}.")
+        format!("HTTP methods are case-sensitive: use {capitals}.")
     } else if path.starts_with("/v1/kv/") {
         "PUT stores a value, GET reads it, DELETE removes it.".to_owned()
     } else {
-        "Use one that the header Allow lists (curl -i shows it).".to_owned()
+        "Use a method listed in the Allow response header (curl -i shows it).".to_owned()
     };
-    let detail = format!("{method} is no method of {path}. {advice}");
+    let detail = format!("{path} does not support the method {method}. {advice}");
     ready(Problem::new(ProblemKind::MethodNotAllowed, detail))
 }

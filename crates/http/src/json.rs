@@ -58,8 +58,9 @@ pub(crate) fn parse<T: DeserializeOwned>(held: &HeldBody, expected: &str) -> Res
     }
     // Removes the byte-order mark that some editors put in front of UTF-8.
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    serde_json::from_slice(bytes)
-        .map_err(|error| Problem::bad(format!("The body is wrong: {error}. Send {expected}.")))
+    serde_json::from_slice(bytes).map_err(|error| {
+        Problem::bad(format!("The request body is invalid: {error}. Send {expected}."))
+    })
 }
 
 /// Pairs of strings. If a key comes several times, the last value counts.

@@ -96,8 +96,9 @@ fn page_for(client: &Client, reply: Reply) -> Result<Page, Problem> {
 
 async fn one(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["db", "key", "consistency", "max_staleness"])?;
-    let name =
-        given.bytes("key").ok_or_else(|| Problem::bad("The key is missing. Send it as ?key=."))?;
+    let name = given
+        .bytes("key")
+        .ok_or_else(|| Problem::bad("The key parameter is missing. Add ?key=NAME to the URL."))?;
     let reply = client.read_in(db(&given)?, [b"KV.DESCRIBE", name], given.consistency()?).await?;
     if reply == Reply::Nil {
         return Err(Problem::new(

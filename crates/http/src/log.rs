@@ -38,7 +38,7 @@ async fn log(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
         AdminReply::Log(excerpt) => excerpt,
         AdminReply::Refused(why) => {
             let detail =
-                format!("The log can't be read: {why}. GET /v1/cluster/shards lists them.");
+                format!("The log can't be read: {why}. GET /v1/cluster/shards lists the shards.");
             return Err(Problem::bad(detail));
         }
         _ => return Err(Problem::unexpected_reply()),

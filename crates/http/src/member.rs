@@ -34,6 +34,7 @@ fn check_addr(addr: &str) -> Result<(), Problem> {
         Err(why) => why,
     };
     Err(Problem::bad(format!(
-        "\"{addr}\" is not an address: {why}. Send host:port, the node's address for other members."
+        "\"{addr}\" is not a valid address: {why}. Send the host:port at which other members \
+         reach the node."
     )))
 }

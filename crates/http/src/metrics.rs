@@ -46,12 +46,12 @@ fn front_end(figures: &mut Figures, stats: &Stats) {
     }
     figures.histogram(
         "http_request_duration_seconds",
-        "Time from the head of an HTTP request to the head of its response.",
+        "Time from receiving an HTTP request's headers until the response headers are ready.",
         &stats.durations(),
     );
     figures.histogram(
         KEY_DURATION,
-        "Time for which HTTP requests for a key waited for the cluster; without /v1/commands.",
+        "Time that HTTP requests for a key spent waiting for the cluster, excluding /v1/commands.",
         &stats.key_durations(),
     );
 }
@@ -60,7 +60,7 @@ fn certificates(figures: &mut Figures, certificates: &[Certificate]) {
     figures.begin(
         "certificate_expiry_timestamp_seconds",
         Kind::Gauge,
-        "When each certificate that this node shows expires, as Unix time.",
+        "Expiry time of each certificate that this node presents, as Unix time.",
     );
     for Certificate { file, expires_s, .. } in certificates {
         figures.labelled(&[("file", file)], expires_s);
@@ -71,7 +71,7 @@ fn audit(figures: &mut Figures, AuditStats { written, dropped, errors }: AuditSt
     figures.counter("audit_lines_total", "Lines written to the audit log.", written);
     figures.counter(
         "audit_dropped_lines_total",
-        "Lines missing in the audit log, because too many came or waited.",
+        "Audit log lines dropped because the rate limit or queue limit was exceeded.",
         dropped,
     );
     figures.counter("audit_write_errors_total", "Failed attempts to write the audit log.", errors);

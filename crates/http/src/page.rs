@@ -48,7 +48,9 @@ pub enum Denial {
 impl From<Denial> for Problem {
     fn from(denial: Denial) -> Self {
         match denial {
-            Denial::NoSuchPath => Self::new(ProblemKind::NoSuchPath, "The page is at /."),
+            Denial::NoSuchPath => {
+                Self::new(ProblemKind::NoSuchPath, "This path does not exist. Open / instead.")
+            }
             Denial::Refused(reason) => Self::new(ProblemKind::Refused, reason),
         }
     }

@@ -60,8 +60,8 @@ pub(crate) fn text(key: Vec<u8>) -> Result<String, Problem> {
 fn one(raw: &str) -> Result<Vec<u8>, Problem> {
     if raw.contains('/') {
         return Err(Problem::bad(
-            "The key is one segment of the path. Write a slash within it as %2F, or use \
-             /v1/kv/<key>, where the rest of the path is the key.",
+            "This endpoint requires the key to be a single path segment. Encode slashes in the \
+             key as %2F, or use /v1/kv/<key>, which treats the rest of the path as the key.",
         ));
     }
     key(raw)
@@ -72,9 +72,7 @@ fn key(raw: &str) -> Result<Vec<u8>, Problem> {
         Problem::bad("A % in the path is not followed by two hexadecimal digits. Write % as %25.")
     })?;
     if key.is_empty() {
-        return Err(Problem::bad(
-            "The path ends before the key. Put the key after the last slash.",
-        ));
+        return Err(Problem::bad("The path contains no key. Put the key after the last slash."));
     }
     if key.len() > limits::KEY_BYTES_MAX {
         let (length, limit) = (key.len(), limits::KEY_BYTES_MAX);

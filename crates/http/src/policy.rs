@@ -21,7 +21,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 const POLICY: &str = concat!(
     r#"{"voters":3,"replace_after":"5m","forget_after":"1d","lead_in":"a","vote_in":["a","b"]}"#,
-    ", where all but voters may be missing"
+    ", where only voters is required"
 );
 
 /// A policy as JSON, the same in requests and answers.
@@ -74,7 +74,7 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let view: PolicyView = json::read(&client, body, json::ADMIN_BYTES_MAX, POLICY).await?;
-    let wrong = |why| Problem::bad(format!("This policy is not possible: {why}."));
+    let wrong = |why| Problem::bad(format!("The member policy is invalid: {why}."));
     client.change(AdminRequest::SetPolicy(Some(view.try_into().map_err(wrong)?))).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }

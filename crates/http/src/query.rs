@@ -128,12 +128,12 @@ impl Parameters {
             let Some(name) = known.iter().find(|known| **known == name) else {
                 let known = known.join(", ");
                 return Err(Problem::bad(format!(
-                    "{name} is no parameter here. These are: {known}."
+                    "Unknown query parameter {name}. This endpoint accepts: {known}."
                 )));
             };
             if parameters.bytes(name).is_some() {
                 return Err(Problem::bad(format!(
-                    "The parameter {name} comes twice. Send it once."
+                    "The query parameter {name} appears twice. Send it only once."
                 )));
             }
             let value = path::decode(&value.replace('+', " ")).ok_or_else(|| {
@@ -163,7 +163,7 @@ impl Parameters {
         let Some(text) = self.bytes(name).map(String::from_utf8_lossy) else { return Ok(None) };
         text.parse().ok().filter(|number| range.contains(number)).map(Some).ok_or_else(|| {
             let (least, most) = range.into_inner();
-            Problem::bad(format!("{name}={text} is wrong. Send a number from {least} to {most}."))
+            Problem::bad(format!("{name}={text} is invalid. Send a number from {least} to {most}."))
         })
     }
 
@@ -193,7 +193,7 @@ fn parse<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     let Query(parameters) = Query::try_from_uri(uri).map_err(|error| {
         let cause = std::error::Error::source(&error).map(ToString::to_string);
         let cause = cause.unwrap_or_else(|| error.to_string());
-        Problem::bad(format!("The query string is wrong: {cause}. Correct or remove it."))
+        Problem::bad(format!("The query string is invalid: {cause}. Correct or remove it."))
     })?;
     Ok(parameters)
 }
@@ -205,13 +205,14 @@ fn chosen(consistency: Option<&str>, bound: Option<&str>) -> Result<Consistency,
             Ok(Consistency::Stale { max_staleness: bound.map(Duration::from_millis) })
         }
         (_, Some(_)) => Err(Problem::bad(
-            "max_staleness bounds stale reads only. Add consistency=stale, or remove it.",
+            "max_staleness applies only to stale reads. Add consistency=stale, or remove \
+             max_staleness.",
         )),
         (None, None) => Ok(Consistency::Configured),
         (Some("linearizable"), None) => Ok(Consistency::Linearizable),
         (Some("lease"), None) => Ok(Consistency::Lease),
         (Some(other), None) => Err(Problem::bad(format!(
-            "consistency={other} is not known. Choose linearizable, lease or stale."
+            "consistency={other} is invalid. Choose linearizable, lease or stale."
         ))),
     }
 }

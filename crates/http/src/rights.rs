@@ -65,7 +65,8 @@ pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
         return Ok(());
     }
     let Some(kind) = Kind::from_name(kind.as_bytes()) else {
-        let detail = "This key has a type that this node doesn't know. Ask a newer node.";
+        let detail =
+            "This node does not support the key's type. Use a node that runs a newer version.";
         return demand(false, "describe", "all rights", detail);
     };
     let commands = [kind.content_command(), kind.length_command(), Id::Type, Id::Pttl];
@@ -106,15 +107,15 @@ fn check_members(known: &Known) -> Verdict {
 
 /// Checks a look at the log, which has the commands of all users.
 fn check_all(known: &Known) -> Verdict {
-    let detail =
-        "This shows the data of all: only a user with all rights (~* &* +@all) may have it.";
+    let detail = "The Raft log contains the data of all users, so reading it requires all \
+                  permissions (~* &* +@all).";
     demand(known.user.is_unrestricted(), "read-log", "all rights", detail)
 }
 
 /// Checks a request for a backup.
 pub(crate) fn check_backup(known: &Known) -> Verdict {
-    let detail =
-        "A backup has the data of all users. It needs the rules +sync %R~*, or all rights.";
+    let detail = "A backup contains the data of all users, so it requires the ACL rules +sync \
+                  %R~*, or all permissions.";
     demand(known.user.may_back_up(), "backup", "sync on all keys", detail)
 }
 

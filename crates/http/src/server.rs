@@ -110,8 +110,8 @@ impl Server {
             let problem = match why {
                 Refusal::Full => Problem::new(
                     ProblemKind::Overloaded,
-                    "Nothing was changed: this node has as many connections as it can take. Close \
-                     those that nobody uses, or ask another node.",
+                    "Nothing was changed: this node has reached its connection limit. Close \
+                     unused connections, or use another node.",
                 ),
                 Refusal::Loading => Problem::from(Error::loading()),
             };
@@ -144,7 +144,7 @@ impl Server {
             }
             _ => Err(Problem::new(
                 ProblemKind::NoSuchPath,
-                "This port has only /metrics, /health, /livez and /readyz.",
+                "This port serves only /metrics, /health, /livez and /readyz.",
             )),
         };
         let mut response = self.dressed(answer.unwrap_or_else(IntoResponse::into_response));

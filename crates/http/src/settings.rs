@@ -138,13 +138,13 @@ async fn change(client: &Client, uri: &Uri, value: Option<String>) -> Result<Res
 
 async fn ask(client: &Client, changing: Option<Changing>) -> Result<Settings, Problem> {
     let keeper = client.settings.get().ok_or_else(|| {
-        let detail = "This node is part of a program, which chooses its settings. Use CONFIG GET \
-                      and CONFIG SET.";
+        let detail = "/v1/settings is unavailable, because this node is embedded in a program \
+                      that controls its settings. Use CONFIG GET and CONFIG SET.";
         Problem::new(ProblemKind::Refused, detail)
     })?;
     let (sender, answer) = oneshot::channel();
     keeper.try_send((changing, sender)).map_err(|_| Error::Overloaded {
-        reason: "too many requests wait for this node's settings".into(),
+        reason: "this node's queue of settings requests is full".into(),
     })?;
     let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
     answer.await.map_err(stopped)?.map_err(|why| Problem::new(ProblemKind::Refused, why))

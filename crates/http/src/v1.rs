@@ -99,21 +99,25 @@ pub(crate) fn absent() -> Problem {
 /// decode it.
 pub(crate) fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
-        return Err(Problem::bad("A value can't be written in parts. PUT it whole."));
+        return Err(Problem::bad(
+            "Content-Range is not supported. Send the whole value in one PUT.",
+        ));
     }
     let content_type = headers.get(header::CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     if content_type.to_ascii_lowercase().starts_with(b"multipart/form-data") {
         return Err(Problem::new(
             ProblemKind::UnsupportedEncoding,
-            "This is a form, as curl -F sends it: its frame would be stored with the value. Send \
-             the value alone, as curl -T FILE and curl -X PUT -d VALUE do.",
+            "Multipart forms (curl -F) are not supported, because the form's boundaries and \
+             headers would be stored with the value. Send only the value, as curl -T FILE and \
+             curl -X PUT -d VALUE do.",
         ));
     }
     match headers.get(header::CONTENT_ENCODING) {
         Some(encoding) if encoding != "identity" => Err(Problem::new(
             ProblemKind::UnsupportedEncoding,
-            "Values have no Content-Encoding: a GET would give the encoded bytes without saying \
-             so. Send the bytes that you want to read, and leave the header out.",
+            "Content-Encoding is not supported, because a GET would return the encoded bytes \
+             without that header. Remove the header, and send the exact bytes that you want to \
+             read back.",
         )),
         _ => Ok(()),
     }

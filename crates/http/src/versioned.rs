@@ -60,7 +60,7 @@ fn written(value: &Value) -> Response {
 
 /// What an answer needs that may take any time.
 fn open_ended(client: &Client, head: &Parts) -> Result<(Env, OpenEnded), Problem> {
-    let missing = || Error::not_applied("this server runs no watches or locks");
+    let missing = || Error::not_applied("this server does not support watches or locks");
     let peer = head.extensions.get::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
     Ok((client.env.clone().ok_or_else(missing)?, peer.open_ended()))
 }

@@ -123,7 +123,8 @@ fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
 /// Answers a request of HTTP/2 that is not gRPC. No browser can send one that is, so gRPC needs no
 /// check of `Host` or `Origin`.
 fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
-    let text = "This port takes HTTP/2 only for etcd's gRPC. Use HTTP/1.1 for everything else.\n";
+    let text =
+        "This port accepts HTTP/2 only for etcd's gRPC API. Use HTTP/1.1 for everything else.\n";
     let mut head = Response::new(());
     *head.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     head.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
@@ -192,7 +193,7 @@ impl Wire for Stream<'_> {
             }
             let begun = deframer.held_bytes();
             if self.holds(begun) > PENDING_BYTES_MAX && begun > 0 {
-                let why = "too many bytes of unfinished requests wait on this node";
+                let why = "this node has reached its memory limit for unfinished requests";
                 return Poll::Ready(Err(Status::NODE_IS_BUSY.because(why)));
             }
             match ready!(body.poll_data(cx)).transpose().map_err(cancelled)? {
@@ -201,7 +202,9 @@ impl Wire for Stream<'_> {
                     deframer.push(piece);
                 }
                 None if begun == 0 => return Poll::Ready(Ok(None)),
-                None => return Poll::Ready(Err(Status::invalid("the request is cut off"))),
+                None => {
+                    return Poll::Ready(Err(Status::invalid("the request message is truncated")));
+                }
             }
         }
     }

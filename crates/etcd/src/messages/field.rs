@@ -323,7 +323,7 @@ fn read_integer<T: FromStr>(json: &Json) -> Result<T, String> {
         Json::Number(number) => parse(&number.to_string()),
         _ => None,
     };
-    Ok(number.ok_or("expected an integer of 64 bits")?)
+    Ok(number.ok_or("expected a 64-bit integer")?)
 }
 
 /// Appends `text` as a string of JSON.

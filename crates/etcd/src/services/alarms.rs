@@ -51,12 +51,13 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
             [member_id].into()
         }
         (AlarmAction::ACTIVATE, AlarmType::CORRUPT) => {
-            let text = "only NOSPACE can be raised: a member whose data is damaged ends by itself";
+            let text = "only NOSPACE can be raised: there is no CORRUPT alarm, because a node \
+                        with corrupt data stops automatically";
             return Err(Status::invalid(text));
         }
         (AlarmAction::DEACTIVATE, AlarmType::NOSPACE) => disarm(call, &status, member_id).await?,
         (AlarmAction::GET | AlarmAction::ACTIVATE | AlarmAction::DEACTIVATE, _) => BTreeSet::new(),
-        _ => return Err(Status::invalid("an alarm has an unknown action")),
+        _ => return Err(Status::invalid("the alarm request specifies an unknown action")),
     };
     let no_space = |member_id| AlarmMember { member_id, alarm: AlarmType::NOSPACE };
     let header = Some(call.server.header(call.server.revision()));
@@ -83,8 +84,8 @@ async fn disarm(
     }
     let is_still_full = |alarm: &Alarm| alarm.kind == AlarmKind::DiskFull;
     if status.is_over_memory() || status.alarms.iter().any(is_still_full) {
-        let text = "the alarm ends by itself when there is space: delete keys and compact, or \
-                    raise the memory limit";
+        let text = "the NOSPACE alarm clears automatically when space is available: delete keys \
+                    and compact, or raise the memory limit";
         return Err(Status::new(Code::FailedPrecondition, text));
     }
     Ok([member].into())

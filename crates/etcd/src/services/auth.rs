@@ -71,8 +71,9 @@ pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
         if !root.is_root() {
             return Err(Status::NO_ROOT_ROLE);
         } else if is_open && !has_way_in {
-            let text = "`root` could not log in: give it a password, or let the nodes take users \
-                        from certificates (tls-client-user), and show one";
+            let text = "the user `root` would be unable to log in: set a password for `root`, or \
+                        configure tls-client-user on the nodes and connect with a client \
+                        certificate";
             return Err(Status::new(Code::FailedPrecondition, text));
         }
         Ok(Some(change_of_roles(users, &[b"ENABLE"])))
@@ -127,7 +128,10 @@ async fn apply(call: &Call, plan: impl Fn(&Users) -> Plan) -> Result<(), Status>
             _ => return Ok(()),
         }
     }
-    Err(Error::Overloaded { reason: "other clients keep changing users or roles".into() }.into())
+    Err(Error::Overloaded {
+        reason: "the change repeatedly conflicted with concurrent changes to users or roles".into(),
+    }
+    .into())
 }
 
 fn change_of_roles(users: &Users, words: &[&[u8]]) -> OwnedCall {
@@ -136,7 +140,8 @@ fn change_of_roles(users: &Users, words: &[&[u8]]) -> OwnedCall {
 }
 
 fn root_is_needed() -> Status {
-    Status::INVALID_CHANGE.because("`root` and its role stay while authentication is enabled")
+    Status::INVALID_CHANGE
+        .because("the user `root` and its role can't be removed while authentication is enabled")
 }
 
 /// Checks the name of a new user or role. Rules are stored as text with spaces between them.
@@ -145,7 +150,8 @@ fn check_name(name: &str, if_empty: Status) -> Result<(), Status> {
         return Err(if_empty);
     } else if !acl::is_name(name.as_bytes()) || name.len() > USER_NAME_BYTES_MAX {
         return Err(Status::invalid(format!(
-            "a name has at most {USER_NAME_BYTES_MAX} bytes, and no spaces or null characters"
+            "a user or role name must be at most {USER_NAME_BYTES_MAX} bytes long, with no spaces \
+             or null characters"
         )));
     }
     Ok(())

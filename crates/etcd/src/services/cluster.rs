@@ -86,7 +86,9 @@ pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Stat
     let MoveLeaderRequest { target_id } = call.request(wire).await?;
     let members = call.server.api.status().members;
     let target = members.into_iter().find(|member| member.node == target_id && member.voter);
-    let to = target.ok_or_else(|| Status::BAD_TRANSFEREE.because("no voter has this id"))?.id;
+    let to = target
+        .ok_or_else(|| Status::BAD_TRANSFEREE.because("no voter has the specified member ID"))?
+        .id;
     let record = Record::new(Subject::Members, "transfer").on([&to]);
     let transfer = async {
         match call.server.api.administer(AdminRequest::Transfer { to: Some(to) }).await {

@@ -112,7 +112,10 @@ fn op_of(op: RequestOp) -> Result<Op, Status> {
         (None, Some(put), None, None) => Ok(Op::Put(put_of(put))),
         (None, None, Some(delete), None) => Ok(Op::DeleteRange(delete_of(delete))),
         (None, None, None, Some(txn)) => txn_of(txn).map(Op::Txn),
-        (None, None, None, None) => Err(Status::KEY_NOT_FOUND.because("an operation is empty")),
+        (None, None, None, None) => {
+            Err(Status::KEY_NOT_FOUND
+                .because("an operation in the transaction contains no request"))
+        }
         _ => Err(Status::invalid("an operation of a transaction has more than one request")),
     }
 }

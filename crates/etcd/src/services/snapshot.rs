@@ -100,9 +100,9 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
         // etcdctl shows only the text.
         _ => Err(Status::new(
             Status::PERMISSION_DENIED.code,
-            "this cluster has Redis' keys, scripts or users, too, and a backup has them all. Log \
-             in as a user of ACL SETUSER name on >password +sync %R~*; if nobody may send \
-             that command, run `auth disable` first",
+            "a snapshot would include this cluster's Redis keys, scripts or users, so the role \
+             root is not sufficient. Log in as a user created with ACL SETUSER name on >password \
+             +sync %R~*; if no user may run that command, run `auth disable` first",
         )),
     }
 }

@@ -49,15 +49,15 @@ pub(super) fn of(status: &Status, own: &Figures, stats: &Stats) -> Figures {
 fn server(aliases: &mut Figures, status: &Status) {
     let has_leader = status.leader != 0 && !status.is_cut_off;
     for (name, help, is_so) in [
-        ("etcd_server_has_leader", "1 when this node reaches a leader.", has_leader),
-        ("etcd_server_is_leader", "1 when this node leads.", status.role == Role::Leader),
-        ("etcd_server_is_learner", "1 when this node is a learner.", status.role == Role::Learner),
+        ("etcd_server_has_leader", "1 if this node can reach a leader.", has_leader),
+        ("etcd_server_is_leader", "1 if this node is the leader.", status.role == Role::Leader),
+        ("etcd_server_is_learner", "1 if this node is a learner.", status.role == Role::Learner),
     ] {
         aliases.gauge(name, help, u8::from(is_so));
     }
-    let help = "Times that this node has got a leader.";
+    let help = "Leader changes that this node has seen.";
     aliases.counter("etcd_server_leader_changes_seen_total", help, status.leader_changes);
-    let help = "The version of etcd that this node reports; always 1.";
+    let help = "Always 1. The label contains the etcd version that this node reports.";
     aliases.begin("etcd_server_version", Kind::Gauge, help);
     aliases.labelled(&[("server_version", ETCD_VERSION)], 1);
     aliases.begin("etcd_cluster_version", Kind::Gauge, help);
@@ -66,26 +66,31 @@ fn server(aliases: &mut Figures, status: &Status) {
 
 fn size(aliases: &mut Figures, status: &Status, own: &Figures) {
     let bytes = status.data_bytes();
-    let help = "Size of the data: in memory, or with the disk engine in its files.";
+    let help = "Size of the data in memory or, with the disk engine, in the engine's files.";
     aliases.gauge("etcd_mvcc_db_total_size_in_bytes", help, bytes);
-    let help = "The same, because space is freed without a defragmentation.";
+    let help = "Equal to the total data size, because space is freed without defragmentation.";
     aliases.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, bytes);
     let quota = match status.engine {
         // A cache is always at its limit, and takes writes all the same.
         "memory" => Some(status.max_memory_bytes).filter(|_| !status.can_evict()),
         _ => own.sum("disk_free_bytes").map(|free| free + bytes),
     };
-    let help = "The size at which writes are refused: the memory limit, or with all free space.";
+    let help = "Data size at which writes are refused: the memory limit or, with the disk engine, \
+                the current size plus free disk space.";
     aliases.gauge_if_known("etcd_server_quota_backend_bytes", help, quota);
 }
 
 fn traffic(aliases: &mut Figures, stats: &Stats) {
-    let help = "Writes of etcd's clients that the cluster has not answered.";
+    let help = "Writes from etcd clients that failed without a result from the cluster.";
     aliases.counter("etcd_server_proposals_failed_total", help, stats.failed_writes.get());
     let (received, sent) = (stats.received_bytes.get(), stats.sent_bytes.get());
-    let help = "Bytes of the requests of gRPC's clients.";
+    let help = "Bytes received in requests from gRPC clients.";
     aliases.counter("etcd_network_client_grpc_received_bytes_total", help, received);
-    aliases.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of the responses.", sent);
+    aliases.counter(
+        "etcd_network_client_grpc_sent_bytes_total",
+        "Bytes sent in responses to gRPC clients.",
+        sent,
+    );
 }
 
 fn labels(method: Method) -> Vec<(&'static str, &'static str)> {
@@ -99,10 +104,14 @@ fn labels(method: Method) -> Vec<(&'static str, &'static str)> {
 }
 
 fn calls(aliases: &mut Figures, stats: &Stats) {
-    let help = "Calls that have begun, over gRPC or as JSON.";
+    let help = "Calls started, over gRPC or the JSON gateway.";
     aliases.begin("grpc_server_started_total", Kind::Counter, help);
     stats.used().for_each(|(method, it)| aliases.labelled(&labels(method), it.begun.get()));
-    aliases.begin("grpc_server_handled_total", Kind::Counter, "Calls that have ended, by code.");
+    aliases.begin(
+        "grpc_server_handled_total",
+        Kind::Counter,
+        "Calls completed, by gRPC status code.",
+    );
     let name = |code| match code {
         Code::Cancelled => "Canceled".to_owned(),
         code => format!("{code:?}"),
@@ -114,7 +123,7 @@ fn calls(aliases: &mut Figures, stats: &Stats) {
             aliases.labelled(&labels, count.get());
         }
     }
-    let help = "Time of the calls that have one response, except Lock and Campaign.";
+    let help = "Duration of unary calls, except Lock and Campaign.";
     aliases.begin("grpc_server_handling_seconds", Kind::Histogram, help);
     for (method, it) in stats.used() {
         it.durations.get().into_iter().for_each(|all| aliases.durations(&labels(method), all));

@@ -18,8 +18,8 @@ use crate::client::Client;
 /// The size of a piece. Less than that is never refused.
 const PIECE_BYTES: usize = 64 * 1024;
 
-const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has no memory for its reply; \
-    ask for less at a time";
+const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has insufficient memory for \
+                         the reply; request less data at a time";
 
 pub(super) struct Output<'a> {
     client: &'a Client,

@@ -14,7 +14,7 @@ use crate::error::Problem;
 /// What the body should look like.
 pub(super) const EXPECTED: &str = concat!(
     r#"{"db":0,"commands":[["SET","k","v"]],"transaction":false,"#,
-    r#""watch":[{"key":"k","revision":"4096"}]}, where all but commands may be missing"#,
+    r#""watch":[{"key":"k","revision":"4096"}]}, where only commands is required"#,
 );
 
 /// The most elements of a list in the body, with those of the lists in it. They are counted while
@@ -45,7 +45,8 @@ pub(super) struct Watch {
 fn revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
     let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(0) };
     let revision = text.parse().ok().filter(|revision| *revision > 0);
-    revision.ok_or_else(|| D::Error::custom("a revision is a string of /v1/key, or null"))
+    revision
+        .ok_or_else(|| D::Error::custom("revision must be a string returned by /v1/key, or null"))
 }
 
 impl Commands {
@@ -56,7 +57,9 @@ impl Commands {
             return refused(format!("db must be below {DATABASES}"));
         }
         if self.commands.0.len() > PIPELINE_COMMANDS_MAX {
-            return refused(format!("send at most {PIPELINE_COMMANDS_MAX} in one request"));
+            return refused(format!(
+                "a request can contain at most {PIPELINE_COMMANDS_MAX} commands"
+            ));
         }
         for List(words) in &self.commands.0 {
             let [name, rest @ ..] = &words[..] else {
@@ -85,18 +88,20 @@ fn refusal(id: Id, first: &[u8]) -> Option<&'static str> {
         | Id::Sunsubscribe
         | Id::Monitor
         | Id::Sync
-        | Id::Replconf => "is for a connection that stays open. Use a Redis client",
+        | Id::Replconf => "requires a persistent connection. Use a Redis client",
         Id::Wait | Id::Waitaof => {
-            "could wait for ever. Leave it out: a write is answered when a majority has it on disk"
+            "could wait indefinitely. Omit it: a write is acknowledged only after a majority has \
+             stored it on disk"
         }
         Id::Auth | Id::Hello | Id::Reset | Id::Quit => {
-            "has no meaning over HTTP, where each request logs in with its Authorization header"
+            "is not supported over HTTP, where each request authenticates with its Authorization \
+             header"
         }
         Id::Multi | Id::Exec | Id::Discard | Id::Watch | Id::Unwatch => {
-            r#"does not last beyond a request. Send "transaction":true or "watch" instead"#
+            r#"is not supported over HTTP. Send "transaction":true or "watch" instead"#
         }
         Id::Client if is("REPLY") || is("TRACKING") || is("CACHING") => {
-            "REPLY, TRACKING and CACHING are for a connection that stays open. Use a Redis client"
+            "REPLY, TRACKING and CACHING require a persistent connection. Use a Redis client"
         }
         Id::Debug if is("PROTOCOL") || is("ERROR") => {
             "PROTOCOL and ERROR test the Redis protocol. Use a Redis client"

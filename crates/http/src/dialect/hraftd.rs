@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 }
 
 const PAIRS: &str = r#"an object of strings, like {"key":"value"}"#;
-const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id may be missing"#;
+const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const LEAVE: &str = r#"{"addr":"host:port"}"#;
 
 async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
@@ -131,7 +131,7 @@ async fn status(Through(client): Through) -> Result<Response, Problem> {
 async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let index = uri.path().strip_prefix("/xdr/log/").and_then(|index| index.parse().ok());
     let Some(index) = index else {
-        return Err(Problem::bad("The index of a log entry is a number, like /xdr/log/12."));
+        return Err(Problem::bad("The log index must be a number, as in /xdr/log/12."));
     };
     match client.ask(AdminRequest::ReadLog { index }).await? {
         AdminReply::LogEntry { index, term, kind, data } => {
@@ -139,7 +139,7 @@ async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Probl
             Ok(answer::text(client.hold(line.into())?))
         }
         AdminReply::Refused(reason) => {
-            let detail = format!("{reason}. GET /v1/node says which entries the log has.");
+            let detail = format!("{reason}. GET /v1/node shows the range of indexes in the log.");
             Err(Problem::new(ProblemKind::EntryNotFound, detail))
         }
         _ => Err(Problem::unexpected_reply()),

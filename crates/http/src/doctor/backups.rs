@@ -67,7 +67,7 @@ impl Report {
             format!("{date} {time} UTC")
         };
         Some(self.backup.as_ref()?.archive.as_ref()?.restorable.map_or_else(
-            || "the archive can restore nothing until there is a backup".to_owned(),
+            || "the archive can restore nothing until a backup exists".to_owned(),
             |(from, to)| format!("the archive can restore {} to {}", time(from), time(to)),
         ))
     }
@@ -81,7 +81,7 @@ fn of_archive(answered: &[&Report]) -> Option<Finding> {
     let found = report.restorable()?;
     Some(match &archive.failure {
         Some(failure) => {
-            let advice = "remove the cause; the members try again by themselves";
+            let advice = "fix the reported error; the nodes retry archiving automatically";
             Finding::new("archive", State::Wrong, format!("{failure}; {found}"), advice)
         }
         None => Finding::well("archive", found),
@@ -91,7 +91,7 @@ fn of_archive(answered: &[&Report]) -> Option<Finding> {
 /// The first setting that `other` does not share with the member `id`.
 fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     let Some(BackupStatus { schedule: its, .. }) = &other.backup else {
-        return Some(format!("{} does not have the schedule of {id}", other.id));
+        return Some(format!("{} has no backup schedule, but {id} has one", other.id));
     };
     let settings = [
         ("backup-to", its.destination != schedule.destination),
@@ -135,35 +135,48 @@ fn finding(answered: &[&Report]) -> Option<Finding> {
     let differs = answered.iter().find_map(|other| difference(&report.id, schedule, other));
     let has_moved = history.last.as_ref().is_some_and(|last| last.place != place);
     let good = history.last.as_ref().map_or_else(
-        || format!("there is no good one in {place} yet"),
-        |last| format!("the last good one is {} in {}, by {}", last.name, last.place, last.by),
+        || format!("there is no successful backup in {place} yet"),
+        |last| {
+            format!(
+                "the last successful backup is {} in {}, created by {}",
+                last.name, last.place, last.by
+            )
+        },
     );
     let last = match &differs {
         Some(difference) => format!("{difference}; {good}"),
-        None if has_moved => format!("there is no good one in {place} yet; {good}"),
+        None if has_moved => format!("there is no successful backup in {place} yet; {good}"),
         None => good,
     };
     let state = if backup.is_overdue { State::Wrong } else { State::Advice };
     let overdue = if backup.is_overdue { "overdue: " } else { "" };
     if (1..FORMAT).contains(&report.format) {
-        let found = format!("{overdue}none are made before the cluster has format {FORMAT}");
+        let found = format!("{overdue}scheduled backups require cluster format {FORMAT}");
         let advice = "upgrade the other members; until then, use `quorate backup create FILE`";
         return Some(Finding::new(WHAT, state, found, advice));
     }
     if let Some(failure) = &history.failure {
-        let found = format!("{overdue}{} has failed: {}; {last}", failure.by, failure.reason);
-        let advice = "remove the cause; the members try again by themselves";
+        let found = format!(
+            "{overdue}{} has failed to create a backup: {}; {last}",
+            failure.by, failure.reason
+        );
+        let advice = "fix the reported error; the nodes retry the backup automatically";
         return Some(Finding::new(WHAT, State::Wrong, found, advice));
     }
     if backup.is_overdue {
-        let advice = "a backup needs a majority, and must take less time than its interval; look \
-                      at the members' logs";
+        let advice = "check the nodes' logs: a backup requires a majority of voters, and must \
+                      finish within the backup interval";
         return Some(Finding::new(WHAT, state, format!("{overdue}{last}"), advice));
     }
     Some(if differs.is_some() {
-        Finding::new(WHAT, state, last, "give all members the same settings for backups")
+        Finding::new(WHAT, state, last, "configure the same backup settings on all nodes")
     } else if has_moved {
-        Finding::new(WHAT, state, last, "keep the old destination until the new one has a backup")
+        Finding::new(
+            WHAT,
+            state,
+            last,
+            "keep the old backup location until the new location contains a backup",
+        )
     } else {
         Finding::well(WHAT, last)
     })
@@ -210,16 +223,20 @@ mod tests {
         let old = format!("{good}\ncluster_format:2");
         assert_eq!(found(&[""]), None);
         for (members, state, words) in [
-            (&[good][..], State::Well, "is f in s3://b, by n2"),
-            (&[&failed], State::Wrong, "n3 has failed: 403: no"),
+            (&[good][..], State::Well, "is f in s3://b, created by n2"),
+            (&[&failed], State::Wrong, "n3 has failed to create a backup: 403: no"),
             (&[&format!("{failed}\nalarm_backup_failed:x")], State::Wrong, "n3 has failed"),
             (&["alarm_backup_failed:elsewhere"], State::Wrong, "elsewhere"),
             (&[good, &format!("{good}\nalarm_backup_on_data_volume:n2")], State::Wrong, "n2"),
             (&[&overdue], State::Wrong, "overdue: n3 has failed"),
             (&[&newer, &overdue], State::Well, "is f"),
-            (&[good, "node_id:n1"], State::Advice, "n1 does not have the schedule"),
-            (&[&with("destination:/d")], State::Advice, "in /d yet; the last good one is f in s3:"),
-            (&[&with("endpoint:h:1")], State::Advice, "no good one in s3://b at h:1 yet"),
+            (&[good, "node_id:n1"], State::Advice, "n1 has no backup schedule"),
+            (
+                &[&with("destination:/d")],
+                State::Advice,
+                "in /d yet; the last successful backup is f in s3:",
+            ),
+            (&[&with("endpoint:h:1")], State::Advice, "no successful backup in s3://b at h:1 yet"),
             (&[good, &with("destination:/d")], State::Advice, "differ in backup-to; the last"),
             (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
             (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),

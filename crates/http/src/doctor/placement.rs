@@ -5,7 +5,8 @@ use quorate_api::duration;
 use super::finding::{Finding, State};
 use super::report::{Member, Report};
 
-const SET_POLICY: &str = "`quorate member policy --voters 3` lets spares take such votes";
+const SET_POLICY: &str =
+    "With `quorate member policy --voters 3`, spares replace unreachable voters automatically";
 
 /// The findings about the members that `from` knows.
 pub fn placement(from: &Report) -> Vec<Finding> {
@@ -17,9 +18,9 @@ pub fn placement(from: &Report) -> Vec<Finding> {
     let mut unmet = policy.unmet(&places);
     let silent = from.members.iter().filter(|member| member.is_spare && !member.alive).count();
     if silent > 0 && policy.forget_after.is_none() {
-        let advice = "a silent member keeps an upgrade from ending: remove it, or run \
-                      `quorate member policy --forget-after 1d`";
-        unmet.push((format!("silent spares: {silent}"), advice.to_owned()));
+        let advice = "an unreachable member prevents upgrades from completing: remove the member, \
+                      or run `quorate member policy --forget-after 1d`";
+        unmet.push((format!("unreachable spares: {silent}"), advice.to_owned()));
     }
     if unmet.is_empty() {
         findings.push(Finding::well("policy", policy.to_string()));
@@ -39,25 +40,30 @@ fn silent_voter(from: &Report, voters: &[&Member]) -> Option<Finding> {
     let spare = from.members.iter().find(|it| !it.voter && it.alive && may_vote(it));
     let (found, advice) = match (spare, &from.policy) {
         _ if voters.len().is_multiple_of(2) && voters.len() > 2 => (
-            format!("{} voters are an even number, and {old} is silent", voters.len()),
+            format!("the number of voters is even ({}), and {old} is unreachable", voters.len()),
             format!(
-                "if it is gone, `quorate member remove {old}`: then the others survive one more \
-                 failure. With a policy, a node that joins gets no additional vote"
+                "if {old} is permanently lost, run `quorate member remove {old}`, so that the \
+                 remaining voters tolerate one more failure. A member policy prevents joining \
+                 nodes from becoming extra voters"
             ),
         ),
         (Some(Member { id, .. }), None) => (
-            format!("the voter {old} is silent, while {id} has all data and no vote"),
+            format!("the voter {old} is unreachable, and the learner {id} could replace it"),
             format!(
-                "`quorate member replace {old} HOST:PORT`, with the address of {id}. {SET_POLICY}"
+                "run `quorate member replace {old} HOST:PORT` with the address of {id}. \
+                 {SET_POLICY}"
             ),
         ),
         (Some(Member { id, .. }), Some(policy)) => (
-            format!("the voter {old} is silent, and {id} is a spare"),
-            format!("wait: its vote moves after {}", duration::show(policy.replace_after)),
+            format!("the voter {old} is unreachable, and {id} is a spare"),
+            format!(
+                "no action is needed: a spare replaces a voter that has been unreachable for {}",
+                duration::show(policy.replace_after)
+            ),
         ),
         (None, Some(_)) => (
-            format!("the voter {old} is silent, and no spare can take its vote"),
-            "let a node join, in a zone that may vote".to_owned(),
+            format!("the voter {old} is unreachable, and no spare can replace it"),
+            "add a node in a zone where the member policy allows voters".to_owned(),
         ),
         (None, None) => return None,
     };
@@ -70,10 +76,11 @@ fn zones(voters: &[&Member]) -> Option<Finding> {
     let zone = zones.filter(|_| voters.len() > 1).max_by_key(|zone| crowd(zone))?;
     let found = format!("{} of {} voters are in {zone}", crowd(zone), voters.len());
     if voters.len() - crowd(zone) > voters.len() / 2 {
-        return Some(Finding::well("zones", format!("the fullest: {found}")));
+        return Some(Finding::well("zones", format!("largest zone: {found}")));
     }
-    let advice = "the cluster stops if that zone fails: put the voters into at least three zones. \
-                  With a policy, votes move to spares there";
+    let advice = "the cluster loses its majority if that zone fails: spread the voters over at \
+                  least three zones. A member policy does this automatically if the other zones \
+                  have spares";
     Some(Finding::new("zones", State::Advice, found, advice))
 }
 
@@ -95,9 +102,9 @@ mod tests {
         assert_eq!(found("", &["zone=a", "zone=b", "zone=c", "voter=0"]), [""; 0]);
         assert_eq!(found("", &["zone=a", "zone=b", "zone=a"]), ["2 of 3 voters are in a"]);
         let even = found("", &["lag=0", "lag=0", "alive=0", "lag=0"]);
-        assert_eq!(even, ["4 voters are an even number, and n3 is silent"]);
+        assert_eq!(even, ["the number of voters is even (4), and n3 is unreachable"]);
         let beside = found("", &["lag=0", "lag=0", "alive=0", "voter=0"]);
-        assert_eq!(beside, ["the voter n3 is silent, while n4 has all data and no vote"]);
+        assert_eq!(beside, ["the voter n3 is unreachable, and the learner n4 could replace it"]);
         assert_eq!(found("", &["lag=0", "alive=0", "alive=0", "voter=0"]), [""; 0], "no majority");
     }
 
@@ -105,9 +112,9 @@ mod tests {
     fn with_a_policy_it_says_what_that_lacks() {
         let members = ["lag=0", "lag=0", "alive=0", "voter=0,spare=1,alive=0", "voter=0"];
         let expected = [
-            "the voter n3 is silent, and no spare can take its vote",
+            "the voter n3 is unreachable, and no spare can replace it",
             "no voter is in a",
-            "silent spares: 1",
+            "unreachable spares: 1",
         ];
         assert_eq!(found("policy_voters:3\npolicy_lead_in:a", &members), expected);
     }

@@ -298,9 +298,10 @@ impl Report {
     /// The peers that are in other clusters, if there are any; and what to do.
     pub fn split(&self) -> Option<(String, &'static str)> {
         let Self { id, cluster, other_clusters, .. } = self;
-        let advice = "Clusters share no data and no locks. Keep the nodes of one. Stop all others, \
-            empty their data directories and start them again: they join it. If the address is \
-            wrong, correct it in the setting peers or join";
+        let advice = "Separate clusters share no data and no locks. Choose one cluster to keep. \
+                      Stop the nodes of the other clusters, empty their data directories and \
+                      restart them, so that they join the remaining cluster. If the peer's \
+                      address is a mistake, correct the peers or join setting instead";
         (!other_clusters.is_empty())
             .then(|| (format!("{id} is in cluster {cluster}, but {other_clusters}"), advice))
     }
@@ -316,10 +317,10 @@ impl Report {
         let apart = quorate_api::duration::rounded(std::time::Duration::from_mins(minutes));
         let id = &self.id;
         if ahead_ms < 0 {
-            let found =
-                format!("keys expire by a time that is {apart} ahead of the wall clock of {id}");
-            let advice = "A clock was ahead once. The difference gets smaller by itself, by 6 min \
-                an hour; keys with an absolute time (EXAT) go early by as much";
+            let found = format!("the key expiry clock is {apart} ahead of the wall clock of {id}");
+            let advice = "A node's clock was ahead in the past. The difference shrinks \
+                          automatically by 6 minutes per hour; until then, keys with an absolute \
+                          expiry time (EXAT) expire early by that difference";
             return Some((found, advice.to_owned()));
         }
         let voters = self.members.iter().filter(|member| member.voter).count();
@@ -328,11 +329,11 @@ impl Report {
         } else {
             format!("restart {id}")
         };
-        let found = format!("keys expire by a time that is {apart} behind the wall clock of {id}");
+        let found = format!("the key expiry clock is {apart} behind the wall clock of {id}");
         let advice = format!(
-            "The clock was set, or the machine was paused with its clocks. Expiry catches up by \
-             itself, slowly at first, in case that the clock is wrong. If it is right, have it \
-             catch up now: {at_once}"
+            "The wall clock was set forward, or the host was suspended. The expiry clock catches \
+             up automatically, but slowly at first, in case the wall clock is wrong. If the wall \
+             clock is correct, you can make the expiry clock catch up now: {at_once}"
         );
         Some((found, advice))
     }

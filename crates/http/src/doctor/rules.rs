@@ -21,13 +21,14 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     findings.extend(super::shards::findings(from, answered));
     if answered.iter().any(|report| report.holds_expiry) {
-        let found = "no key expires, because an import has not ended";
-        let advice = "finish `quorate import`; or, if it was given up or this data is from a \
-                      backup, send IMPORT END";
+        let found = "key expiry is suspended, because an import has not finished";
+        let advice = "let `quorate import` finish. If the import was abandoned, or this data was \
+                      restored from a backup, send IMPORT END";
         findings.push(Finding::new("import", State::Advice, found, advice));
     }
     if answered.iter().any(|report| report.imports_versioned) {
-        let found = "versioned keys are refused, because an import from etcd has not ended";
+        let found =
+            "requests for versioned keys are refused, because an import from etcd has not ended";
         let advice = "wait for `quorate import`; if it was killed, run it again, or send \
                       VKV.IMPORT ABORT";
         findings.push(Finding::new("import from etcd", State::Wrong, found, advice));
@@ -81,23 +82,25 @@ pub fn leader(from: &Report) -> Finding {
         None if from.node == 0 => Finding::new(
             "leader",
             State::Wrong,
-            format!("{} is in no cluster, and waits: {}", from.id, from.waits_for),
-            "fix what it waits for. A node that neither bootstraps nor joins a cluster is added \
-             through a member: `quorate member add HOST:PORT --addr MEMBER`",
+            format!("{} is in no cluster yet, and is waiting: {}", from.id, from.waits_for),
+            "fix the reported cause. If the node is not configured to bootstrap or join a \
+             cluster, add it through an existing member: `quorate member add HOST:PORT --addr \
+             MEMBER`",
         ),
-        None => Finding::new("leader", State::Wrong, "nobody leads", BRING_BACK),
+        None => Finding::new("leader", State::Wrong, "no leader is known", BRING_BACK),
     }
 }
 
-pub(super) const BRING_BACK: &str = "bring voters back until a majority is reachable; if they are \
-    lost for good: `quorate recover --data-dir DIR --dry-run`";
+pub(super) const BRING_BACK: &str = "restart or reconnect voters until a majority is reachable; \
+                                     if they are permanently lost, run `quorate recover \
+                                     --data-dir DIR --dry-run`";
 
 /// Whether `from` reaches enough voters.
 pub fn voters(from: &Report) -> Finding {
     let voters: Vec<_> = from.members.iter().filter(|member| member.voter).collect();
     let alive = voters.iter().filter(|member| member.alive).count();
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let found = format!("{alive} of {all} voters are there, {needed} are needed");
+    let found = format!("{alive} of {all} voters are reachable, {needed} are needed");
     let spare = alive.saturating_sub(needed);
     let silent = Vec::from_iter(voters.iter().filter(|it| !it.alive).map(|it| it.id.as_str()));
     match (silent.first(), all) {
@@ -108,29 +111,30 @@ pub fn voters(from: &Report) -> Finding {
             if spare == 0 { State::Wrong } else { State::Advice },
             found,
             format!(
-                "bring {} back, or replace what is gone for good: \
-                 `quorate member replace {first} HOST:PORT`",
+                "restart or reconnect {}, or replace each permanently lost voter: `quorate member \
+                 replace {first} HOST:PORT`",
                 silent.join(", ")
             ),
         ),
         (None, 0) => Finding::new(
             "voters",
             State::Advice,
-            format!("{} does not have the cluster's state yet, and knows no members", from.id),
-            "ask another member, too",
+            format!("{} has not received the cluster's state and member list yet", from.id),
+            "run this check against another member as well",
         ),
         (None, 1) => Finding::new(
             "voters",
             State::Advice,
             found,
-            "one node survives no failure: add two more",
+            "a cluster with one voter tolerates no failures: add two more",
         ),
         (None, all) if all % 2 == 0 => Finding::new(
             "voters",
             State::Advice,
             found,
             format!(
-                "{all} voters survive no more failures than {}: add one, or make one a learner",
+                "{all} voters tolerate no more failures than {}: add a voter, or demote one to a \
+                 learner",
                 all - 1
             ),
         ),
@@ -145,21 +149,21 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
         _ if !report.stopped.is_empty() => Finding::new(
             &what,
             State::Wrong,
-            format!("it has stopped: {}", report.stopped),
-            "fix what it says, then restart it",
+            format!("the member has stopped: {}", report.stopped),
+            "fix the reported error, then restart the node",
         ),
         _ if !report.trouble.is_empty() => Finding::new(
             &what,
             State::Wrong,
-            format!("it does not serve: {}", report.trouble),
-            "do what it says",
+            format!("the member does not serve clients: {}", report.trouble),
+            "fix the reported cause",
         ),
         _ if !report.read_only.is_empty() => Finding::new(
             &what,
             State::Wrong,
-            format!("it takes no writes: {}", report.read_only),
-            "free space on its disk, or see what keeps it from writing (the device, who else uses \
-             it); it goes on by itself",
+            format!("the member refuses writes: {}", report.read_only),
+            "free some disk space, or check the device for faults and competing load; the node \
+             then resumes automatically",
         ),
         _ => Finding::well(&what, format!("at {addr}")),
     }
@@ -175,18 +179,18 @@ fn who_reaches_whom(answered: &[&Report]) -> Finding {
     let mut gaps = Vec::new();
     for (id, other) in &missed {
         let gap = match missed.iter().filter(|it| it.1 == *other).count() {
-            many if many > NAMED_MAX => format!("{many} members do not reach {other}"),
-            _ => format!("{id} does not reach {other}"),
+            many if many > NAMED_MAX => format!("{many} members cannot reach {other}"),
+            _ => format!("{id} cannot reach {other}"),
         };
         if !gaps.contains(&gap) {
             gaps.push(gap);
         }
     }
     if gaps.is_empty() {
-        return Finding::well("links", "all who answer reach all members");
+        return Finding::well("links", "every member that responded can reach all other members");
     }
-    let advice = "look at firewalls between them, and at the addresses that they advertise to \
-        members; a member that is down is missed by all";
+    let advice = "check the firewalls between these nodes and their advertised peer addresses; if \
+                  no member can reach a node, that node may be down";
     Finding::new("links", State::Wrong, gaps.join(", "), advice)
 }
 
@@ -207,8 +211,9 @@ fn clocks(known: &[Clock<'_>]) -> Finding {
     let shown = |ms| duration::rounded(Duration::from_millis(ms));
     let found =
         format!("{} apart, {} ahead of {} (+-{})", shown(apart), last.0, first.0, shown(unsure));
-    let advice = "synchronize the machines' clocks (chrony, NTP): TTLs are judged by the leader's, \
-        and a node far off the majority's does not lead";
+    let advice = "synchronize the hosts' clocks (chrony, NTP): keys expire according to the \
+                  leader's clock, and a node whose clock is far from the majority's can't be the \
+                  leader";
     if apart > CLOCKS_FAR_MS + unsure {
         Finding::new("clocks", State::Wrong, found, advice)
     } else if apart > CLOCKS_APART_MS + unsure {
@@ -226,8 +231,8 @@ fn versions(from: &Report, answered: &[&Report]) -> Finding {
     let names: Vec<_> = versions.iter().map(|(version, _)| version.as_str()).collect();
     let found = format!("{}, cluster format {}", names.join(" and "), from.format);
     if versions.len() > 1 || from.format < from.format_highest {
-        let advice = "finish the upgrade: the cluster writes the old format until all members know \
-            the new one";
+        let advice = "finish the upgrade: the cluster writes the old data format until all \
+                      members support the new format";
         return Finding::new("versions", State::Advice, found, advice);
     }
     Finding::well("versions", found)
@@ -240,8 +245,8 @@ const FSYNC_BAD_US: u64 = 500_000;
 
 /// Whether a disk whose fsyncs take `p99_us` is fast enough.
 pub fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
-    let advice = "each write waits for an fsync on a majority: use a disk of its own, an SSD with \
-        power-loss protection, or less other load on it";
+    let advice = "each write waits for an fsync on a majority of voters: use a dedicated disk or \
+                  an SSD with power-loss protection, or reduce other load on the disk";
     match p99_us {
         0..FSYNC_SLOW_US => Finding::well(what, found),
         FSYNC_SLOW_US..FSYNC_BAD_US => Finding::new(what, State::Advice, found, advice),
@@ -252,8 +257,8 @@ pub fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
 fn disk_of(report: &Report) -> Finding {
     let what = format!("{} disk", report.id);
     if !report.disk_slow.is_empty() {
-        let advice = "it hands leadership over if another voter has a better disk; look at the \
-            device, at its size and at who else uses it";
+        let advice = "check the disk's health, capacity and competing load. A leader with a slow \
+                      disk transfers leadership if another voter has a faster disk";
         return Finding::new(&what, State::Wrong, &report.disk_slow, advice);
     }
     let p99 = duration::rounded(Duration::from_micros(report.fsync_p99_us));
@@ -269,7 +274,12 @@ fn certificates_of(report: &Report) -> Vec<Finding> {
             return Finding::well(&what, found);
         }
         let state = if expiry.is_over() { State::Wrong } else { State::Advice };
-        Finding::new(&what, state, found, "replace its files; the node need not restart")
+        Finding::new(
+            &what,
+            state,
+            found,
+            "replace the certificate files; the node reloads them without a restart",
+        )
     };
     report.certificates.iter().map(judge).collect()
 }
@@ -288,8 +298,8 @@ fn limits_of(report: &Report) -> Vec<Finding> {
             State::Advice,
             format!("{} of {} used", size::rounded(used), size::rounded(most)),
             format!(
-                "at the limit writes that grow the data are refused: delete keys, or run {} if \
-                 the machines have that much memory",
+                "at the limit, writes that add data are refused: delete keys, or run {} if the \
+                 hosts have that much memory",
                 raising_memory(used, most)
             ),
         ));
@@ -301,8 +311,8 @@ fn limits_of(report: &Report) -> Vec<Finding> {
             State::Advice,
             format!("{open} of {most} used"),
             format!(
-                "close those that are not needed, or run `quorate config set max-connections {}`; \
-                 the limit of open files must allow them",
+                "close unused connections, or run `quorate config set max-connections {}`; the \
+                 open file limit must allow that many connections",
                 most.saturating_mul(2).min(CONNECTIONS_MAX)
             ),
         ));
@@ -315,10 +325,11 @@ const OPEN_FILES_MIN: u64 = 1024;
 
 /// Whether a node may open enough files.
 pub fn open_files(what: &str, limit: Option<u64>) -> Finding {
-    let found = limit.map_or_else(|| "no limit".to_owned(), |limit| format!("{limit} may be open"));
+    let found = limit
+        .map_or_else(|| "no limit".to_owned(), |limit| format!("the limit is {limit} open files"));
     if limit.is_some_and(|limit| limit < OPEN_FILES_MIN) {
-        let advice = "a node with this limit can't take many connections: raise it (ulimit -Hn, \
-            LimitNOFILE)";
+        let advice = "this limit restricts the number of client connections: raise it (ulimit \
+                      -Hn, LimitNOFILE)";
         return Finding::new(what, State::Advice, found, advice);
     }
     Finding::well(what, found)

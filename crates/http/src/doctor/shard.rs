@@ -120,10 +120,10 @@ impl Shard {
         } else if self.is_moving {
             None
         } else if !waits_for.is_empty() {
-            Some(format!("is no member yet: {waits_for}"))
+            Some(format!("is waiting to join: {waits_for}"))
         } else {
             (!trouble.is_empty() && *trouble != root.trouble)
-                .then(|| format!("does not serve: {trouble}"))
+                .then(|| format!("does not serve clients: {trouble}"))
         }
     }
 }

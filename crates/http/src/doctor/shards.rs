@@ -18,8 +18,9 @@ const UNEVEN: u64 = 3;
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 const NOTABLE_COMMANDS: u64 = 100_000;
 
-const FOLLOWS: &str = "the shards follow by themselves, as soon as the member has caught up; \
-    if this stays, look at `quorate shard list` and at the member's log";
+const FOLLOWS: &str = "each shard updates its voters automatically once the replica has caught \
+                       up; if this finding persists, check `quorate shard list` and the node's \
+                       log";
 
 /// The findings about the shards of the members that have `answered`; none without shards.
 pub(super) fn findings(from: &Report, answered: &[&Report]) -> Vec<Finding> {
@@ -57,11 +58,7 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
         |id: &str| best.iter().filter(|it| it.leader().is_some_and(|it| it.id == id)).count();
     let all = BTreeSet::from_iter(best.iter().filter_map(|it| it.leader()).map(|it| &it.id));
     let found = if all.len() > NAMED_MAX {
-        format!(
-            "{} machines lead {} each",
-            all.len(),
-            spread::span(all.iter().map(|id| leads(id)))?
-        )
+        format!("{} nodes lead {} each", all.len(), spread::span(all.iter().map(|id| leads(id)))?)
     } else {
         Vec::from_iter(all.iter().map(|id| format!("{id} leads {}", leads(id)))).join(", ")
     };
@@ -80,17 +77,17 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     if !from.changes.is_empty() || !best.iter().any(should_hand_over) {
         return Some(Finding::well(WHAT, found));
     }
-    let advice = "leads spread by themselves within a minute, but not to a voter that is behind, \
-        or has a slow disk or a wrong clock";
+    let advice = "shard leadership is rebalanced automatically within a minute, but is never \
+                  transferred to a voter that is lagging, or has a slow disk or a wrong clock";
     Some(Finding::new(WHAT, State::Advice, found, advice))
 }
 
 /// What is amiss in one shard, and not in the root as well.
 fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use<> {
     let copy = shard.lacks_copy.then(|| {
-        let found = "a change of users, functions or settings has not arrived";
-        let advice = "a shard gets it as soon as it takes writes: end its alarm, or see the log of \
-            its leader";
+        let found = "a change to users, functions or settings has not been applied";
+        let advice = "a shard applies the change as soon as it accepts writes again: resolve the \
+                      shard's alarm, or check the log of its leader";
         Finding::new("shard copies", State::Wrong, found, advice)
     });
     // `quorate member transfer` moves only the root's lead, so the advice is that for a lone node.
@@ -108,9 +105,10 @@ fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
     let silent = shard.members.iter().filter(|it| it.voter && it.silent_ms > 0 && is_there(&it.id));
     let silent = Vec::from_iter(silent.map(|it| it.id.as_str())).join(", ");
     let Finding { state, found, .. } = rules::voters(shard);
-    let advice = "if the machine is down, bring it back, or wait until the policy moves its \
-        shards. If it answers, that member may be loading its data; otherwise its log says why";
-    let found = format!("{found}; silent: {silent}");
+    let advice = "if the node is down, restart it, or wait until the member policy moves its \
+                  replicas. If the node is up, its replica may still be loading data; otherwise \
+                  check the node's log";
+    let found = format!("{found}; unreachable: {silent}");
     (!silent.is_empty() && state != State::Well)
         .then(|| Finding::new("shard voters", state, found, advice))
 }
@@ -121,10 +119,10 @@ fn votes(from: &Report, shard: &Shard) -> Option<Finding> {
         BTreeSet::from_iter(group.members.iter().filter(|it| it.voter).map(|it| it.id.as_str()))
     });
     let (due, place) = match shard.placement.as_slice() {
-        [] => (of_root, "the root"),
+        [] => (of_root, "the root group"),
         // The moves have their own finding.
         _ if !from.changes.is_empty() => return None,
-        names => (names.iter().map(String::as_str).collect(), "its placement"),
+        names => (names.iter().map(String::as_str).collect(), "the planned placement"),
     };
     let lacking = due.difference(&own).map(|id| format!("{id} has no vote"));
     let extra = own.difference(&due).map(|id| format!("{id} has a vote"));
@@ -141,7 +139,12 @@ fn of_member(report: &Report, shard: &Shard) -> Option<Finding> {
     if let Some(why) = shard.trouble(report) {
         // A machine that has just joined waits, too.
         let state = if own.waits_for.is_empty() { State::Wrong } else { State::Advice };
-        return Some(Finding::new(&what, state, format!("it {why}"), "do what it says"));
+        return Some(Finding::new(
+            &what,
+            state,
+            format!("the member {why}"),
+            "fix the reported cause",
+        ));
     }
     let finding = rules::answers(id, "", own);
     let is_told = !own.trouble.is_empty() || !report.read_only.is_empty();
@@ -157,7 +160,7 @@ fn outlier(amounts: &[(ShardId, u64)], notable: u64) -> Option<(ShardId, u64, u6
 }
 
 fn why_uneven(shard: ShardId) -> String {
-    let databases = if shard == ShardId::FIRST { ", and so do the databases 1 to 15" } else { "" };
+    let databases = if shard == ShardId::FIRST { ", and so do databases 1 to 15" } else { "" };
     format!(
         "`quorate shard split --key KEY --dry-run` previews a separate shard for the slot of one \
          key, and `quorate shard grow NUMBER --dry-run` previews halving the largest shards. \
@@ -169,7 +172,7 @@ fn sizes(best: &[&Shard]) -> Option<Finding> {
     let amounts = Vec::from_iter(best.iter().map(|it| (it.shard, it.data_bytes)));
     let (shard, most, average) = outlier(&amounts, NOTABLE_BYTES)?;
     let [most, average] = [most, average].map(size::rounded);
-    let found = format!("shard {shard} has {most}, the others {average} on average");
+    let found = format!("shard {shard} stores {most}, the other shards {average} on average");
     let advice = format!("{}. `quorate keys --largest` shows large keys", why_uneven(shard));
     Some(Finding::new("shard sizes", State::Advice, found, advice))
 }
@@ -182,9 +185,11 @@ fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
     let large = Vec::from_iter(best.iter().filter(is_large).map(|it| it.shard));
     (limit > 0 && !large.is_empty() && !from.can_evict && from.changes.is_empty()).then(|| {
         let (shards, limit) = (from.name_shards(&large), size::rounded(limit));
-        let found = format!("in {shards}, the data takes over a third of the limit of {limit}");
-        let advice = "a split needs room for a second copy of its shard. If the data will grow, \
-            split it early: `quorate shard grow NUMBER --dry-run` previews that";
+        let found =
+            format!("in {shards}, the data uses over a third of the memory limit of {limit}");
+        let advice = "a split requires memory for a second copy of the shard. If the data will \
+                      grow, split the shard early; preview the split with `quorate shard grow \
+                      NUMBER --dry-run`";
         Finding::new("shard sizes", State::Advice, found, advice)
     })
 }
@@ -202,8 +207,8 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
     let amounts = Vec::from_iter(best.iter().map(|it| commands(it.shard)));
     let (shard, most, average) = outlier(&amounts, NOTABLE_COMMANDS)?;
     let found = format!(
-        "since the last start, split or move, shard {shard} has had {most} commands, the others \
-         {average} on average"
+        "since the last restart, split or move, shard {shard} has executed {most} commands, the \
+         other shards {average} on average"
     );
     let advice = format!(
         "a shard uses one core. `quorate keys --hottest` shows the busiest keys. {}",
@@ -215,16 +220,17 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
 fn cores(answered: &[&Report]) -> Option<Finding> {
     let members = |it: &Report| it.shards.iter().filter(|it| it.has_member()).count() as u64;
     let few = answered.iter().filter(|it| (1..members(it)).contains(&it.cores));
-    let mut few =
-        Vec::from_iter(few.map(|it| format!("{} has {} for {}", it.id, it.cores, members(it))));
+    let mut few = Vec::from_iter(
+        few.map(|it| format!("{} has {} for {} shards", it.id, it.cores, members(it))),
+    );
     if few.len() > NAMED_MAX {
-        let more = format!("and {} more machines", few.len() - 3);
+        let more = format!("and {} more nodes", few.len() - 3);
         few.truncate(3);
         few.push(more);
     }
-    let advice = "shards beyond the cores only add fsyncs and threads: give the nodes more cores, \
-        or let machines join and run `quorate shard balance`";
-    let found = format!("fewer than shards: {}", few.join(", "));
+    let advice = "running more shards than CPU cores only adds fsyncs and threads: give the nodes \
+                  more cores, or add nodes and run `quorate shard balance`";
+    let found = format!("fewer CPU cores than shards: {}", few.join(", "));
     (!few.is_empty()).then(|| Finding::new("cores", State::Advice, found, advice))
 }
 
@@ -261,22 +267,28 @@ mod tests {
             (&[&root, &first, &second], &[]),
             (
                 &[&first, &second],
-                &["WRONG in shards 1 and 2, 2 of 3 voters are there, 2 are needed; silent: n3"],
+                &["WRONG in shards 1 and 2, 2 of 3 voters are reachable, 2 are needed; \
+                   unreachable: n3"],
             ),
             (
                 &["member3:node=3,id=n3,voter=0,alive=1"],
-                &["advice in all shards, n3 has a vote, unlike in the root"],
+                &["advice in all shards, n3 has a vote, unlike in the root group"],
             ),
-            (&["shard2_trouble:it differs"], &["WRONG in shard 2, it does not serve: it differs"]),
+            (
+                &["shard2_trouble:it differs"],
+                &["WRONG in shard 2, the member does not serve clients: it differs"],
+            ),
             (&["trouble:taken over", "shard2_trouble:taken over"], &[]),
-            (&["shard3_read_only:full"], &["WRONG in shard 3, it takes no writes: full"]),
+            (&["shard3_read_only:full"], &["WRONG in shard 3, the member refuses writes: full"]),
             (
                 &["shard1_lacks_copy:1"],
-                &["WRONG in shard 1, a change of users, functions or settings has not arrived"],
+                &[
+                    "WRONG in shard 1, a change to users, functions or settings has not been applied",
+                ],
             ),
             (
                 &["shard2_data_bytes:104857600", "shard3_data_bytes:2097152"],
-                &["advice shard 2 has 100 MiB, the others 1 MiB on average"],
+                &["advice shard 2 stores 100 MiB, the other shards 1 MiB on average"],
             ),
             (
                 &[
@@ -284,18 +296,16 @@ mod tests {
                     "shard3_recent_reads:20000",
                     "shard1_recent_reads:10",
                 ],
-                &[
-                    "advice since the last start, split or move, shard 3 has had 110000 commands, the \
-                   others 5 on average",
-                ],
+                &["advice since the last restart, split or move, shard 3 has executed 110000 \
+                   commands, the other shards 5 on average"],
             ),
-            (&["cores:2"], &["advice fewer than shards: n1 has 2 for 3"]),
+            (&["cores:2"], &["advice fewer CPU cores than shards: n1 has 2 for 3 shards"]),
             (&["cores:2", "shard2_raft_role:none"], &[]),
             (&["shard2_waits_for:its addition", "shard2_moving:1"], &[]),
             (&["shard2_placement:n1,n2", "layout_change0:it moves"], &[]),
             (
                 &["shard1_placement:n1,n2,n3", "shard2_placement:n1,n2"],
-                &["advice in shard 2, n3 has a vote, unlike in its placement"],
+                &["advice in shard 2, n3 has a vote, unlike in the planned placement"],
             ),
             (
                 &[
@@ -306,11 +316,11 @@ mod tests {
                     "shard2_placement:n1",
                     "shard3_placement:n1",
                 ],
-                &["WRONG in shard 1, 2 of 3 voters are there, 2 are needed; silent: n3"],
+                &["WRONG in shard 1, 2 of 3 voters are reachable, 2 are needed; unreachable: n3"],
             ),
             (
                 &["maxmemory:1024", "shard2_data_bytes:400", "shard2_used_memory:400"],
-                &["advice in shard 2, the data takes over a third of the limit of 1 KiB"],
+                &["advice in shard 2, the data uses over a third of the memory limit of 1 KiB"],
             ),
         ];
         for (changes, expected) in cases {

@@ -13,14 +13,15 @@ pub(super) const NAMED_MAX: usize = 6;
 /// About what an empty member takes.
 const MEMBER_BYTES: u64 = 16 << 20;
 
-const BALANCE: &str = "`quorate shard balance` spreads the shards, as far as the machines have \
-    room. `quorate shard balance --dry-run` only shows the moves";
+const BALANCE: &str = "run `quorate shard balance` to spread the shards over the nodes that have \
+                       free capacity, or `quorate shard balance --dry-run` to preview the moves";
 
 /// The findings of `from`, which knows the `best` view of each shard.
 pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     const WHAT: &str = "splits and moves";
-    let advice = "they go on by themselves when the cause is gone. `quorate shard cancel` takes \
-        splits and the moves of a balance back, unless slots or votes have been handed over";
+    let advice = "splits and moves resume automatically once the cause is fixed. `quorate shard \
+                  cancel` cancels splits and rebalancing moves, unless they have already \
+                  transferred slots or promoted the new replica to a voter";
     let stuck = from.obstacles.iter().map(|why| Finding::new(WHAT, State::Advice, why, advice));
     let mut findings = Vec::from_iter(stuck);
     match from.changes.as_slice() {
@@ -29,7 +30,10 @@ pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
         _ if !findings.is_empty() => {}
         [only] => findings.push(Finding::well(WHAT, only)),
         [first, ..] => {
-            findings.push(Finding::well(WHAT, format!("{first}; `quorate shard list` has all")));
+            findings.push(Finding::well(
+                WHAT,
+                format!("{first}; `quorate shard list` shows all operations"),
+            ));
         }
     }
     findings
@@ -51,7 +55,7 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     if best.iter().all(|it| it.placement.is_empty()) {
         // Five voters, or one spare, are there to survive failures.
         let needed = from.policy.as_ref().map_or(5, |policy| policy.voters + 1);
-        let found = format!("each of the {} machines has every shard", hosts.len());
+        let found = format!("each of the {} nodes stores every shard", hosts.len());
         return (hosts.len() > needed).then(|| Finding::new(WHAT, State::Advice, found, BALANCE));
     }
     let average = best.iter().map(|it| it.data_bytes).sum::<u64>() / best.len() as u64;
@@ -73,17 +77,17 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     if let Some((((_, few, less), one), ((_, many, more), other))) = uneven {
         let [less, more] = [*less, *more].map(size::rounded);
         let (one, other) = (&one.id, &other.id);
-        let found = format!("{other} has {many} shards with {more}, {one} {few} with {less}");
+        let found = format!("{other} has {many} shards ({more}), but {one} has {few} ({less})");
         return Some(Finding::new(WHAT, State::Advice, found, BALANCE));
     }
     if counts().min() == Some(0) && hosts.len() > 1 {
-        let found = format!("there are too few shards for all {} machines", hosts.len());
+        let found = format!("there are too few shards to use all {} nodes", hosts.len());
         let advice = "preview more shards with `quorate shard grow NUMBER --dry-run`. After \
             growing, run `quorate shard balance`";
         return Some(Finding::new(WHAT, State::Advice, found, advice));
     }
     let each = span(counts())?;
-    Some(Finding::well(WHAT, format!("each votes in {each} of the {} shards", best.len())))
+    Some(Finding::well(WHAT, format!("each node votes in {each} of the {} shards", best.len())))
 }
 
 /// What the machine of `report` lacks, if it is a learner or a standby. Those get shards whether
@@ -96,14 +100,20 @@ pub(super) fn learner(report: &Report, best: &[&Shard]) -> Option<Finding> {
     let (found, advice) = if limit > 0 && bytes > limit - limit / 10 {
         let [bytes, limit] = [bytes, limit].map(size::rounded);
         (
-            format!("as a learner it copies every shard, {bytes}, and its limit is {limit}"),
-            "while it is full, all its shards refuse writes or evict. Give it more memory or the \
-             disk engine, or remove it",
+            format!(
+                "this learner replicates every shard ({bytes}), and its memory limit is {limit}"
+            ),
+            "while this node is at its memory limit, all shards that it replicates refuse writes \
+             or evict keys. Give the node more memory, switch it to the disk engine, or remove it",
         )
     } else if best.len() > MACHINE_SHARDS_MAX {
         (
-            format!("as a learner it has only {MACHINE_SHARDS_MAX} of the {} shards", best.len()),
-            "no machine can have more, so it can't take over as a standby: rely on backups",
+            format!(
+                "this learner replicates only {MACHINE_SHARDS_MAX} of the {} shards",
+                best.len()
+            ),
+            "this node has reached the limit of shards per node, so it can't take over as a \
+             standby: rely on backups",
         )
     } else {
         return None;
@@ -163,15 +173,15 @@ mod tests {
         assert_eq!(found("xxxx", &["", ""], ""), [""; 0]);
         assert_eq!(
             found("xxxxx", &["", ""], ""),
-            ["advice each of the 5 machines has every shard"]
+            ["advice each of the 5 nodes stores every shard"]
         );
-        assert_eq!(found("xxxxxx", &even, ""), ["ok each votes in 1 of the 2 shards"]);
-        let uneven = "advice c has 2 shards with 0 B, d 0 with 0 B";
+        assert_eq!(found("xxxxxx", &even, ""), ["ok each node votes in 1 of the 2 shards"]);
+        let uneven = "advice c has 2 shards (0 B), but d has 0 (0 B)";
         assert_eq!(found("xxxx", &same, ""), [uneven]);
         assert_eq!(found("xxxx", &same, "layout_change0:1 move waits"), ["ok 1 move waits"]);
         assert_eq!(
             found("xxxxxxx", &even, ""),
-            ["advice there are too few shards for all 7 machines"]
+            ["advice there are too few shards to use all 7 nodes"]
         );
         assert_eq!(found("xxyyzz", &["a,c,e", "b,d,f"], "").len(), 1);
         assert_eq!(
@@ -191,7 +201,10 @@ mod tests {
             learner(&report, &Shard::among(&[&report])).map(|it| it.found).unwrap_or_default()
         };
         assert_eq!(found("b", 1000, 9, ""), "");
-        assert!(found("b", 999, 10, "").ends_with("every shard, 1000 B, and its limit is 999 B"));
+        assert!(
+            found("b", 999, 10, "")
+                .ends_with("every shard (1000 B), and its memory limit is 999 B")
+        );
         assert_eq!(found("a", 999, 10, ""), "", "a voter");
         assert_eq!(found("b", 999, 10, "moving:1"), "", "its members are leaving");
         assert!(found("b", 0, 65, "").ends_with("only 64 of the 65 shards"));

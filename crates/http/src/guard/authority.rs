@@ -40,8 +40,12 @@ impl Authority {
 /// # Errors
 /// It is missing although it is required, given twice, or malformed.
 pub(super) fn of(head: &Parts) -> Result<Option<Authority>, Problem> {
-    let wrong =
-        || Problem::bad("The Host header is wrong. Send one: a name or address, and a port.");
+    let wrong = || {
+        Problem::bad(
+            "The Host header is invalid. Send exactly one Host header, with a host name or IP \
+             address and a port.",
+        )
+    };
     if let Some(authority) = head.uri.authority() {
         return Authority::parse(authority.as_str()).map(Some).ok_or_else(wrong);
     }

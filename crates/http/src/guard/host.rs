@@ -51,8 +51,9 @@ impl Hosts {
             return Ok(());
         }
         let detail = format!(
-            "The request is meant for {host}, and that is not a name of this node. Use its IP \
-             address or its advertised name, or start it with {host} in its setting http-host."
+            "The request is addressed to {host}, which is not an allowed host name for this node. \
+             Use the node's IP address or advertised name, or add {host} to its setting \
+             http-host."
         );
         Err(Problem::new(ProblemKind::ForeignHost, detail))
     }

@@ -71,8 +71,8 @@ impl Login {
         };
         found.ok_or_else(|| {
             self.note_failure(&users, &given, peer);
-            let detail = "This node asks for a user and a password. Send them with HTTP Basic, as \
-                          curl does with -u default:PASSWORD.";
+            let detail = "This node requires a valid user name and password. Send them with HTTP \
+                          Basic authentication, as curl does with -u default:PASSWORD.";
             Problem::new(ProblemKind::Unauthorized, detail)
                 .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))
         })

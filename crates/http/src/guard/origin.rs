@@ -34,8 +34,9 @@ pub(super) fn check_site(headers: &HeaderMap) -> Result<(), Problem> {
 fn refused() -> Problem {
     Problem::new(
         ProblemKind::ForeignOrigin,
-        "Nothing was changed: the request comes from a page of another site. Send it from a \
-         program or from a page that this node itself serves, or type its address yourself.",
+        "Nothing was changed: browser requests from another site are not allowed. Send the \
+         request from a program or from a page that this node serves, or type the URL into the \
+         address bar.",
     )
 }
 

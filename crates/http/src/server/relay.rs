@@ -139,27 +139,32 @@ fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
 
 async fn pass_on(client: &Client, name: &str, request: &[u8]) -> Result<Response, Problem> {
     let unreached = |why: &str| {
-        let detail = format!("Nothing was changed: {name} can't be asked: {why}.");
+        let detail =
+            format!("Nothing was changed: forwarding the request to {name} failed: {why}.");
         Problem::new(ProblemKind::NotApplied, detail)
     };
     let (Some(Relays { dials, places }), Some(env)) = (client.outlets.relays.get(), &client.env)
     else {
-        return Err(unreached("this node passes nothing on"));
+        return Err(unreached("this node does not support forwarding"));
     };
     let (asker, dialled) = oneshot::channel();
-    let busy = || unreached("this node waits for too many answers of other members");
+    let busy = || unreached("too many forwarded requests are in progress on this node");
     let _place = places.try_acquire().map_err(|_| busy())?;
     dials.try_send((name.to_owned(), asker)).map_err(|_| busy())?;
     let dialled = dialled.await.unwrap_or_else(|_| Err("this node has been shut down".to_owned()));
     let stream = dialled.map_err(|why| unreached(&why))?;
     let answer = within(env, exchange(stream, request, client.reserve_for_answer())).await;
     let response = answer.and_then(|answer| decoded(&answer)).map_err(|why| {
-        let detail = format!("{name} has not answered: {why}. A change may have taken effect.");
+        let detail = format!(
+            "No complete response was received from {name}: {why}. A change may have taken effect."
+        );
         Problem::new(ProblemKind::Unknown, detail)
     })?;
     if response.status() == StatusCode::UNAUTHORIZED {
         // A browser would ask for another password, although this node has taken the present one.
-        return Err(unreached("it does not take this login; compare the nodes' passwords"));
+        return Err(unreached(
+            "that member rejected the credentials; check that the nodes have the same password",
+        ));
     }
     Ok(response)
 }
@@ -181,7 +186,7 @@ fn deadline(env: &Env) -> oneshot::Receiver<()> {
 
 async fn within(env: &Env, work: impl Future<Output = io::Result<Bytes>>) -> Result<Bytes, String> {
     let (mut deadline, mut work) = (pin!(deadline(env)), pin!(work));
-    let late = |_| Err(format!("nothing has come within {}", duration::show(PATIENCE)));
+    let late = |_| Err(format!("timed out after {}", duration::show(PATIENCE)));
     poll_fn(|cx| match work.as_mut().poll(cx) {
         Poll::Ready(done) => Poll::Ready(done.map_err(|error| error.to_string())),
         Poll::Pending => deadline.as_mut().poll(cx).map(late),
@@ -214,10 +219,10 @@ async fn exchange(
         }
         if held.0.len() > ANSWER_BYTES_MAX {
             let limit = size::rounded(ANSWER_BYTES_MAX as u64);
-            return Err(io::Error::other(format!("its answer has more than {limit}")));
+            return Err(io::Error::other(format!("the response exceeds {limit}")));
         }
         if !held.1.grow(count) {
-            return Err(io::Error::other("this node has no memory for its answer"));
+            return Err(io::Error::other("this node has insufficient memory for the response"));
         }
     }
 }
@@ -242,7 +247,7 @@ fn decoded(bytes: &Bytes) -> Result<Response, String> {
         }
         Some(response)
     };
-    parse().ok_or_else(|| "it has closed the connection".to_owned())
+    parse().ok_or_else(|| "the member closed the connection".to_owned())
 }
 
 #[cfg(test)]

@@ -162,7 +162,7 @@ fn of_a_change_in_doubt_it_is_said_where_to_look() {
     world.node.failure = Some(Error::unknown("no majority confirmed the change in time"));
     let problem = world.get("DELETE /v1/cluster/members/node2").problem(503, "unknown");
     let detail = problem["detail"].as_str().unwrap();
-    assert!(detail.contains("Look at the members"), "{detail}");
+    assert!(detail.contains("Check the member list"), "{detail}");
     assert!(!detail.contains("Idempotency-Key"), "no change of members takes one: {detail}");
 }
 

@@ -46,7 +46,7 @@ fn a_rebound_name_is_misdirected() {
     let mut world = World::new();
     let problem =
         Answer::all(&world.raw(request.as_bytes()), false)[0].problem(421, "foreign-host");
-    assert!(problem["detail"].as_str().unwrap().contains("start it with evil.example"));
+    assert!(problem["detail"].as_str().unwrap().contains("add evil.example"));
     assert!(world.node.calls.is_empty());
 }
 

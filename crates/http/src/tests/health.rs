@@ -86,7 +86,7 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
     member.members.iter_mut().for_each(|it| it.voter = false);
     world.node.status.shards = vec![ShardStatus::of_member(ShardId(1), member)];
     let problem = world.get("GET /readyz").problem(503, "not-ready");
-    assert!(problem["detail"].as_str().unwrap().contains("shard 1: this node has no vote"));
+    assert!(problem["detail"].as_str().unwrap().contains("shard 1: this node is not a voter"));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn readyz_does_not_say_that_writes_are_accepted_when_memory_is_full() {
     (status.engine_memory_bytes, status.max_memory_bytes) = (1001, 1000);
     let answer = world.get("GET /readyz?verbose");
     let told = answer.text();
-    assert!(told.contains("[+] writable: writes that grow the data are refused"), "{told}");
+    assert!(told.contains("[+] writable: writes that add data are refused"), "{told}");
     assert!(!told.contains("writes are accepted"), "{told}");
     // Memory that only waits to be freed is no reason to refuse writes.
     world.node.status.engine_waiting_bytes = 1;

@@ -28,7 +28,7 @@ struct Grant {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a ttl in seconds, or with a unit in quotes")]
+#[serde(untagged, expecting = "a ttl in seconds, or a string with a unit")]
 enum Ttl {
     Seconds(Number),
     WithUnit(String),
@@ -39,11 +39,11 @@ impl Ttl {
         match self {
             Self::Seconds(Number(seconds @ 1..)) => Ok(seconds),
             Self::Seconds(_) => {
-                Err(Problem::bad("The ttl of a lease is a number of seconds above zero."))
+                Err(Problem::bad("The ttl of a lease must be a positive number of seconds."))
             }
             Self::WithUnit(text) => duration::parse_seconds(&text, None, SECOND..=LONGEST)
                 .map(|time| time.as_secs().cast_signed())
-                .map_err(|advice| Problem::bad(format!("The ttl is {text:?}: {advice}."))),
+                .map_err(|advice| Problem::bad(format!("The ttl {text:?} is invalid: {advice}."))),
         }
     }
 }
@@ -64,7 +64,11 @@ struct Leases {
 /// The id in `/v1/versioned/leases/<id>`.
 fn id(uri: &Uri) -> Result<i64, Problem> {
     let id = uri.path().split('/').nth(4).and_then(|id| id.parse().ok());
-    id.ok_or_else(|| Problem::bad("The id of a lease is a decimal number, as its grant shows it."))
+    id.ok_or_else(|| {
+        Problem::bad(
+            "The lease ID must be the decimal number that POST /v1/versioned/leases returned.",
+        )
+    })
 }
 
 fn renewed(lease: &LeaseResponse) -> Response {

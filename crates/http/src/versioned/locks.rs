@@ -69,9 +69,9 @@ impl versioned::Client for Contender {
 }
 
 fn lease(given: &Parameters) -> Result<i64, Problem> {
-    given
-        .number("lease", i64::MIN..=i64::MAX)?
-        .ok_or_else(|| Problem::bad("A lock needs ?lease=. POST /v1/versioned/leases grants one."))
+    given.number("lease", i64::MIN..=i64::MAX)?.ok_or_else(|| {
+        Problem::bad("A lock requires ?lease=ID. Create a lease with POST /v1/versioned/leases.")
+    })
 }
 
 pub(super) async fn acquire(
@@ -98,10 +98,14 @@ pub(super) async fn acquire(
                 &json!({"key": Binary(it.key), "token": token, "revision": revision}),
             ));
         }
-        Outcome::TimedOut => "Somebody else holds the lock. Ask again, with a longer wait.",
+        Outcome::TimedOut => {
+            "Timed out waiting for the lock, which another client holds. Retry with a longer \
+             ?wait=."
+        }
         Outcome::Lost => {
-            "The request lost its place while it waited: its lease has ended, or its key was \
-             deleted. Ask again, with a lease that is kept alive."
+            "The request was removed from the lock's queue, because its lease expired or was \
+             revoked, or its key was deleted. Retry with a valid lease, and renew the lease while \
+             you wait."
         }
     };
     Err(Problem::new(ProblemKind::Locked, detail))
@@ -121,7 +125,8 @@ pub(super) async fn release(
             write(&client, &head, &delete).await?.deleted > 0
         }
     };
-    let detail = "There is no such claim on the lock: it was released or lost before.";
+    let detail = "No holder or waiter of the lock matches this request: the lock was already \
+                  released or lost.";
     let done = existed.then(|| answer::empty(StatusCode::NO_CONTENT));
     done.ok_or_else(|| Problem::new(ProblemKind::KeyNotFound, detail))
 }

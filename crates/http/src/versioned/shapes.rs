@@ -30,7 +30,7 @@ impl Visitor<'_> for Number {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an integer of 64 bits, with or without quotes")
+        f.write_str("a 64-bit integer, with or without quotes")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
@@ -91,6 +91,8 @@ pub(super) fn range(
         (Some(key), None, None) => Ok(KeyRange::key(key.0)),
         (Some(key), Some(end), None) => Ok(KeyRange { key: key.0, range_end: end.0 }),
         (None, None, Some(prefix)) => Ok(KeyRange::prefix(prefix.0)),
-        _ => Err(Problem::bad("Name the keys with key, with key and range_end, or with prefix.")),
+        _ => Err(Problem::bad(
+            "The key range is invalid. Specify key, or key and range_end, or prefix.",
+        )),
     }
 }

@@ -94,7 +94,7 @@ impl Condition {
             Some("!=") => CompareOp::NotEqual,
             Some("<") => CompareOp::Less,
             Some(">") => CompareOp::Greater,
-            Some(_) => return Err(Problem::bad("The op of a condition is =, !=, < or >.")),
+            Some(_) => return Err(Problem::bad("The op of a condition must be =, !=, < or >.")),
         };
         let targets = [
             self.value.map(|value| CompareTarget::Value(value.0)),
@@ -106,8 +106,8 @@ impl Condition {
         let mut targets = targets.into_iter().flatten();
         let (Some(target), None) = (targets.next(), targets.next()) else {
             return Err(Problem::bad(
-                "A condition has exactly one of value, version, create_revision, mod_revision and \
-                 lease.",
+                "A condition must specify exactly one of value, version, create_revision, \
+                 mod_revision and lease.",
             ));
         };
         Ok(Compare { range: shapes::range(self.key, self.range_end, self.prefix)?, target, op })
@@ -211,12 +211,13 @@ pub(super) async fn run(Through(client): Through, request: Request) -> Result<Re
     answer::json_of(&client, reply, shape).await.map_err(|problem| {
         let detail = match problem.kind() {
             ProblemKind::Overloaded if !is_read_only => {
-                "The transaction has run, but too many answers wait for slow clients to send its \
-                 results. Read the keys, or repeat it with the same Idempotency-Key."
+                "The transaction has run, but its results can't be sent, because this node has \
+                 reached its memory limit for unread responses. Read the keys, or retry with the \
+                 same Idempotency-Key."
             }
             ProblemKind::TooLarge if !is_read_only => {
-                "The transaction has run, but its results are too large for one answer. Read the \
-                 keys, a few at a time."
+                "The transaction has run, but its results are too large for one response. Read \
+                 the keys, a few at a time."
             }
             _ => return problem,
         };

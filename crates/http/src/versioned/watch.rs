@@ -35,8 +35,10 @@ use crate::query::Parameters;
 /// A comment is sent after so much silence. It is longer than the node's pause between two
 /// notices of progress, which serve as well.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
-const NO_LEADER: &str = "this node has no leader, so other nodes may know of later changes";
-const NO_MEMORY: &str = "too many events wait for slow readers, or the next revision is too large";
+const NO_LEADER: &str =
+    "this node has no leader, so it may be missing recent changes; reconnect to another node";
+const NO_MEMORY: &str =
+    "this node has reached its memory limit for unread events, or the next revision is too large";
 /// Keeps nginx from holding events back.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
@@ -48,7 +50,10 @@ fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
         (key, range_end, prefix) => shapes::range(key, range_end, prefix)?,
     };
     if range.is_empty() || !(1..=limits::KEY_BYTES_MAX).contains(&range.key.len()) {
-        return Err(Problem::bad("No key can be in this range. Send a key, and an end above it."));
+        return Err(Problem::bad(
+            "The key range is empty or invalid. Send a valid key, and a range_end that sorts \
+             after the key.",
+        ));
     }
     // A browser connects again with the same URL, so the header counts more.
     let start_revision = match head.headers.get(LAST_EVENT_ID) {
@@ -57,7 +62,10 @@ fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
             let id = id.to_str().ok().and_then(|id| id.parse::<i64>().ok());
             let next = id.filter(|id| *id >= 0).and_then(|id| id.checked_add(1));
             Some(next.ok_or_else(|| {
-                Problem::bad("Last-Event-ID is no revision. Send the last id that you received.")
+                Problem::bad(
+                    "Last-Event-ID is not a valid revision. Send the last event ID that you \
+                     received.",
+                )
             })?)
         }
     };

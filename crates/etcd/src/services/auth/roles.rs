@@ -91,7 +91,7 @@ pub(in crate::services) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(
     };
     let range = KeyRange { key, range_end };
     if range.key.is_empty() || range.is_empty() {
-        return Err(Status::INVALID_CHANGE.because("no key lies in this range"));
+        return Err(Status::INVALID_CHANGE.because("the key range of the permission is empty"));
     }
     let detail = [word.as_bytes(), &range.key, &range.range_end].join(&b' ');
     change(call, wire, record("role|grant-permission", &name).with(detail), |users| {

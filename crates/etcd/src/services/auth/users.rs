@@ -21,7 +21,8 @@ fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
 
 /// As [`find`], for a change of how the user logs in.
 fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
-    let why = "this user has rights beyond the versioned keys: use ACL SETUSER or ACL DELUSER";
+    let why = "the etcd API can't modify a user that has permissions beyond the versioned keys: \
+               use ACL SETUSER or ACL DELUSER";
     let known = find(users, name)?;
     if known.user.has_only_versioned_keys() {
         return Ok(known);
@@ -46,7 +47,9 @@ fn set(user: &mut User, rule: &str) {
 
 fn check_unhashed(password: &str, hashed: &str) -> Result<(), Status> {
     if password.is_empty() && !hashed.is_empty() {
-        return Err(Status::invalid("a hash of bcrypt can't be used: send the password itself"));
+        return Err(Status::invalid(
+            "bcrypt password hashes are not supported: send the password itself",
+        ));
     }
     Ok(())
 }
