@@ -1,8 +1,8 @@
-//! A lock with a fencing token.
+//! Protects an external resource with a lock and a fencing token.
 //!
-//! A lock alone is not enough: a process may be paused between "I have it" and what it does then,
-//! for longer than its lease lives. So every request to the resource carries the token, and the
-//! resource refuses tokens below the highest that it has seen.
+//! A lock alone is not sufficient, because a process can be paused after checking the lock and
+//! resume after its lease has expired. Therefore, every request to the resource carries the lock's
+//! token, and the resource rejects any token that is lower than the highest token it has seen.
 //!
 //! `cargo run --example fenced_lock`
 
@@ -15,10 +15,10 @@ use quorate::versioned::{LeaseRevoke, Op, Put, Txn};
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
-/// The lock of a holder that has died is free after this time.
+/// If the holder crashes, the lock is released after this time.
 const TTL: Duration = Duration::from_secs(30);
 
-/// What the lock protects: any store that can remember a number.
+/// The resource that the lock protects. Any system that can store the highest token would work.
 #[derive(Default)]
 struct Ledger {
     highest: i64,
@@ -45,21 +45,23 @@ async fn share() -> Outcome {
     assert!(keys.try_lock("ledger", TTL, Duration::ZERO).await?.is_none(), "alice holds the lock");
     ledger.write(alice.token(), "alice was here")?;
 
-    // Alice's lease ends, as it would if she were paused. Bob gets the lock.
+    // Revoke Alice's lease to simulate a long pause. Bob can then acquire the lock.
     keys.execute(&LeaseRevoke { id: alice.lease().id() }).await?;
     let bob = keys.lock("ledger", TTL).await?;
     ledger.write(bob.token(), "bob was here")?;
 
-    // Alice goes on where she was. The ledger refuses her.
+    // Alice resumes her work, but the ledger rejects her stale token.
     println!("{}", ledger.write(alice.token(), "alice again").expect_err("a stale token"));
     assert_eq!(ledger.lines, ["alice was here", "bob was here"]);
 
-    // Versioned keys need no token: a transaction can require the lock.
+    // Writes to versioned keys need no token, because a transaction can check that the lock is
+    // held.
     let success = vec![Op::Put(Put::new("balance", "0"))];
     let txn = Txn { compare: vec![alice.is_held()], success, failure: Vec::new() };
     assert!(!keys.execute(&txn).await?.succeeded);
 
-    // A program waits for this beside its work, and stops that work when it resolves.
+    // A real application awaits `lost` concurrently with its work, and cancels the work when the
+    // lock is lost.
     alice.lost().await;
     assert!(!alice.release().await?, "alice has lost the lock");
     assert!(bob.release().await?);

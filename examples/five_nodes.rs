@@ -1,5 +1,6 @@
-//! A cluster that grows from one node to three to five within this process: set, delete, write
-//! through a newcomer, read everywhere. Nothing is waited for: a call returns when it is done.
+//! Grows an in-process cluster from one node to three and then five, writes through the new nodes,
+//! and reads the result on every node. The example needs no sleeps or polling, because each
+//! operation has taken effect when it returns.
 //!
 //! `cargo run --example five_nodes`
 
@@ -21,25 +22,25 @@ async fn five_nodes() -> Outcome {
     let network = Network::new();
     let builder = |name: &str| Builder::new(name).network(&network);
 
-    // One node is a cluster.
+    // Start with a single-node cluster.
     let mut nodes = vec![builder("n1").bootstrap().start().await?];
     let first = nodes[0].store();
     first.set("yes", "no").await?;
     assert_eq!(first.get("yes").await?.as_deref(), Some(&b"no"[..]));
 
-    // Two more join by way of any member.
+    // Add two nodes. A new node can join through any existing member.
     nodes.push(builder("n2").join(["n1"]).start().await?);
     nodes.push(builder("n3").join(["n2"]).start().await?);
     agree(&nodes, "yes", Some("no")).await?;
 
-    // Whoever asks, whichever node: the write is forwarded to the leader.
+    // Any node accepts writes, and forwards them to the leader.
     let third = nodes[2].store();
     third.set("colour", "blue").await?;
     agree(&nodes, "colour", Some("blue")).await?;
     assert!(third.delete("yes").await?);
     agree(&nodes, "yes", None).await?;
 
-    // And two more: now any two may fail.
+    // Add two more nodes. With five voters, the cluster tolerates two failures.
     nodes.push(builder("n4").join(["n1"]).start().await?);
     nodes.push(builder("n5").join(["n4"]).start().await?);
     let newcomer = nodes[4].store();
@@ -53,13 +54,13 @@ async fn five_nodes() -> Outcome {
     assert_eq!(voters, 5);
     println!("{} nodes agree", nodes.len());
 
-    // The first node leaves, and its work is done by the others.
+    // Shut down the first node. The remaining nodes continue to serve requests.
     nodes.remove(0).shutdown().await?;
     newcomer.set("first", "gone").await?;
     agree(&nodes, "first", Some("gone")).await
 }
 
-/// Every node answers the same, at once.
+/// Asserts that every node returns `value` for `key` on the first read.
 async fn agree(nodes: &[Node], key: &str, value: Option<&str>) -> Outcome {
     for node in nodes {
         let found = node.store().get(key).await?;

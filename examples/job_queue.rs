@@ -1,9 +1,9 @@
-//! A queue of jobs: any number of workers, every job's effect exactly once, also when a worker dies
-//! with a job in its hands.
+//! Implements a job queue for any number of workers. Each job takes effect exactly once, even if a
+//! worker crashes while processing the job.
 //!
-//! `job/<number>` is a job that is not done. A worker claims one with `claim/<number>`, which runs
-//! out when it dies. It finishes with one transaction that holds only while the claim is still its
-//! own.
+//! The key `job/<number>` holds a pending job. A worker claims the job by creating `claim/<number>`
+//! with a TTL, so the claim expires if the worker crashes. The worker completes the job in a single
+//! transaction that executes only if the worker still owns the claim.
 //!
 //! `cargo run --example job_queue`
 
@@ -19,7 +19,7 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 const JOBS: i64 = 40;
 const WORKERS: usize = 4;
 
-/// A job in a worker's hands.
+/// A job that a worker has claimed.
 struct Claimed {
     number: String,
     work: String,
@@ -32,14 +32,14 @@ fn push(store: &Store, work: &str) -> Result<(), Error> {
     store.set(format!("job/{number:06}"), work).map(|_| ())
 }
 
-/// Claims any job that nobody has; `None`: there is none (at the moment).
+/// Claims any unclaimed job. Returns `None` if no job is currently available.
 fn claim(store: &Store, worker: &str, ttl: Duration) -> Result<Option<Claimed>, Error> {
     for key in store.scan("job/") {
         let key = key?;
         let number = String::from_utf8_lossy(&key).trim_start_matches("job/").to_owned();
         let put = Put::new(format!("claim/{number}"), worker).expect(Expected::Absent).ttl(ttl);
         let Some(claim) = store.put(put)?.done() else { continue };
-        // It may have been finished between the look and the claim.
+        // Another worker may have completed the job between the scan and the claim.
         if let Some(work) = store.get(&key)? {
             let work = String::from_utf8_lossy(&work).into_owned();
             return Ok(Some(Claimed { number, work, claim }));
@@ -49,7 +49,8 @@ fn claim(store: &Store, worker: &str, ttl: Duration) -> Result<Option<Claimed>, 
     Ok(None)
 }
 
-/// The job's effect and its end, as one; false: the claim had run out, and nothing was done.
+/// Atomically stores the job's result and deletes the job. Returns false, without changing
+/// anything, if the claim has expired.
 fn finish(store: &Store, job: &Claimed) -> Result<bool, Error> {
     let end = Transaction::new()
         .require(format!("claim/{}", job.number), job.claim)
@@ -65,7 +66,7 @@ fn work(store: &Store, worker: &str) -> Result<u32, Error> {
     while store.get("done")?.as_deref() != Some(JOBS.to_string().as_bytes()) {
         match claim(store, worker, Duration::from_secs(60))? {
             Some(job) => finished += u32::from(finish(store, &job)?),
-            // Others are at it, or a dead worker's claim has to run out.
+            // All remaining jobs are claimed. Wait until they complete or a claim expires.
             None => std::thread::park_timeout(Duration::from_millis(5)),
         }
     }
@@ -79,7 +80,8 @@ fn main() -> Outcome {
         push(&store, &number.to_string())?;
     }
 
-    // This worker takes a job, falls silent for longer than its claim lives, and then goes on.
+    // This worker claims a job, stalls until its claim has expired, and then tries to finish the
+    // job.
     let late = claim(&store, "late", Duration::from_millis(50))?.ok_or("the queue is empty")?;
 
     let counts = std::thread::scope(|scope| {

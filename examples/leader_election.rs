@@ -1,7 +1,8 @@
-//! Programs elect one of themselves, and others follow who that is.
+//! Elects a leader among several instances of an application, and observes the leader changes.
 //!
-//! Each candidate has a node of its own. When the leading one dies with its node, its lease ends
-//! and the next candidate leads. (The nodes elect a leader, too, which programs need not know.)
+//! Each candidate embeds its own node. When the elected candidate crashes together with its node,
+//! its lease expires and the next candidate is elected. This election is independent of the Raft
+//! election among the nodes.
 //!
 //! `cargo run --example leader_election`
 
@@ -14,10 +15,11 @@ use quorate::versioned::Observer;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-/// How long a leader may be silent. It must be longer than an election among the nodes.
+/// How long an elected candidate keeps its leadership without renewing its lease. This must be
+/// longer than a Raft election.
 const TTL: Duration = Duration::from_secs(10);
 
-/// The value of the next leader.
+/// Waits until the observer reports a leader, and returns the value that the leader has published.
 async fn next_leader(observer: &mut Observer) -> Outcome<String> {
     loop {
         if let Some(leader) = observer.next().await?.leader {
@@ -34,11 +36,11 @@ async fn elect() -> Outcome {
     assert_eq!(next_leader(&mut observer).await?, "ann:80");
     println!("ann leads");
 
-    // A leader can show another value without a new election.
+    // The leader can publish a new value without a new election.
     assert!(ann.proclaim("ann:8080").await?);
     assert_eq!(next_leader(&mut observer).await?, "ann:8080");
 
-    // Ann's node dies. She is told, and Bob leads once her lease has ended.
+    // Kill Ann's node. Ann detects the loss, and Bob is elected once her lease has expired.
     cluster.kill("n2");
     ann.lost().await;
     let bob = cluster.store("n3").versioned().campaign("scheduler", "bob:80", TTL).await?;

@@ -1,7 +1,8 @@
-//! A program keeps a copy of its configuration, which is always a state that the cluster has had.
+//! Maintains a local copy of an application's configuration keys. The copy always matches the
+//! cluster's state at some revision.
 //!
-//! It lists the keys, and watches them from the revision after that list. The changes of a
-//! transaction arrive together, so the copy never has half of one.
+//! The application lists the keys, and then watches them from the following revision. All changes
+//! of a transaction arrive in the same batch, so the copy never contains a partial transaction.
 //!
 //! `cargo run --example watched_config`
 
@@ -35,7 +36,7 @@ impl Config {
         Ok(Self { keys, watch, values, revision: list.revision })
     }
 
-    /// Waits for a change, and applies it.
+    /// Waits for the next batch of changes, and applies the batch to the local copy.
     async fn follow(&mut self) -> Result<(), Error> {
         match self.watch.next().await {
             Ok(batch) => {
@@ -47,7 +48,7 @@ impl Config {
                 }
                 self.revision = batch.revision;
             }
-            // This program is so far behind that the changes are no longer kept.
+            // The watch fell behind, and the changes that it needs were compacted. Reload all keys.
             Err(error) if matches!(error.refusal(), Some(Refusal::Compacted { .. })) => {
                 *self = Self::load(self.keys.clone()).await?;
             }
@@ -71,7 +72,7 @@ async fn configure() -> Outcome {
     let mut config = Config::load(cluster.store("n3").versioned()).await?;
     assert_eq!(config.get("host"), Some(&b"db1"[..]));
 
-    // The watch goes on when a node dies, also if that was the leader.
+    // The watch continues when another node crashes, even if that node was the leader.
     cluster.kill("n1");
     let puts = [Put::new("config/host", "db2"), Put::new("config/port", "5433")];
     let txn = Txn { success: puts.map(Op::Put).into(), ..Txn::default() };

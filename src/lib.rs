@@ -1,13 +1,16 @@
-//! Quorate: a distributed, fault-tolerant, durable, linearizable key-value store, inside of your
-//! program.
+//! Embeds Quorate, a distributed, fault-tolerant, durable and linearizable key-value store, in your
+//! application.
 //!
-//! This package is both: the library, and the binary of the same name (feature `cli`, there by
-//! default).
+//! Start a node with [`Builder`], and then read and write keys through its [`Store`]. The user
+//! guide is `docs/use/library.md`.
+//!
+//! This package contains both the library and the `quorate` binary. The binary requires the `cli`
+//! feature, which is enabled by default.
 
 #[doc(inline)]
 pub use quorate_embed::*;
 
-/// The guide's examples are tests.
+/// Runs the examples of the user guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/use/library.md")]
 struct Guide;

@@ -1,8 +1,10 @@
-//! The binary `quorate`.
+//! Defines the entry point of the `quorate` binary, which selects the allocator and runs
+//! `quorate_app`.
 
 use std::process::ExitCode;
 
-/// It gives free pages back to the system, which glibc's does not (`docs/decisions/0056`).
+/// Uses jemalloc because, unlike glibc's allocator, it returns free pages to the operating system
+/// (`docs/decisions/0056`).
 #[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

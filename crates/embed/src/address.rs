@@ -1,17 +1,17 @@
-//! Addresses as users write them, and whether only this machine can reach them. The binary reads
-//! its flags with this, too.
+//! Parses `host:port` addresses and checks whether they are loopback addresses. The `quorate`
+//! binary also uses this module to parse its flags.
 
 use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs as _};
 
 pub use quorate_api::address::split;
 
-/// A host, without the brackets of an IPv6 address, and a port.
+/// A network address that consists of a host and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// A name or an IP address.
+    /// The host name or IP address. An IPv6 address is stored without brackets.
     pub host: String,
-    /// The port.
+    /// The TCP port.
     pub port: u16,
 }
 
@@ -25,7 +25,7 @@ impl Address {
     /// ```
     ///
     /// # Errors
-    /// It is not an address with a port; the text tells what it must be.
+    /// Fails if `text` is malformed or has no port. The message describes the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
         match split(text)? {
             (host, Some(port)) => Ok(Self { host, port }),
@@ -33,10 +33,11 @@ impl Address {
         }
     }
 
-    /// As [`Address::parse`], for an address to which others will connect.
+    /// Parses a `host:port` address that clients or other nodes will connect to.
     ///
     /// # Errors
-    /// As there; also for port 0, and for addresses such as `0.0.0.0` to which nobody can connect.
+    /// Fails if [`Address::parse`] fails, if the port is 0, or if the host is a wildcard address
+    /// such as `0.0.0.0`.
     pub fn parse_reachable(text: &str) -> Result<Self, String> {
         let address = Self::parse(text)?;
         if address.port == 0 {
@@ -50,15 +51,15 @@ impl Address {
         Ok(address)
     }
 
-    /// True when it stands for every address of the machine.
+    /// Returns true if the host is a wildcard address (`0.0.0.0` or `::`).
     pub fn is_everywhere(&self) -> bool {
         is_unspecified(&self.host)
     }
 
-    /// Whether only this machine can reach it.
+    /// Returns true if the host resolves only to loopback addresses. May block on a DNS lookup.
     ///
     /// # Errors
-    /// The name can't be looked up.
+    /// Fails if the host name cannot be resolved.
     pub fn is_loopback(&self) -> Result<bool, String> {
         if let Ok(ip) = self.host.parse::<IpAddr>() {
             return Ok(ip.to_canonical().is_loopback());
@@ -79,7 +80,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// True for `0.0.0.0` and `::`.
+/// Returns true if `host` is a wildcard address (`0.0.0.0` or `::`).
 pub fn is_unspecified(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }

@@ -1,6 +1,8 @@
-//! The audit log: one JSON line for each event that matters to security (`docs/decisions/0027`).
+//! Writes the audit log, which contains one JSON line for each security-relevant event
+//! (`docs/decisions/0027`).
 //!
-//! Front-ends put lines into a queue and go on. A lane moves them to the file.
+//! The protocol servers add lines to an in-memory queue without waiting for the disk. A worker
+//! thread writes the queued lines to the file.
 
 mod file;
 mod line;
@@ -26,31 +28,34 @@ const WRITE_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a write has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The settings of an audit log; see [`crate::Builder::audit_log`].
+/// The configuration of an audit log. Pass it to [`crate::Builder::audit_log`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditLog {
-    /// The file. Its directory must exist.
+    /// The path of the log file. The parent directory must exist.
     pub path: PathBuf,
-    /// Whether writes of data get a line, too, with their keys but without values.
+    /// Whether to also log commands that write data. The log includes their keys but not their
+    /// values.
     pub writes: bool,
-    /// At this size the file is renamed to `<path>.1`, and a new one begins.
+    /// The size at which the log is rotated: the node renames the file to `<path>.1` and creates a
+    /// new file.
     pub file_bytes: u64,
-    /// How many renamed files are kept; at least one.
+    /// The number of rotated files to keep. At least one is always kept.
     pub old_files: u32,
 }
 
 impl AuditLog {
-    /// A log without writes of data, in files of 64 MiB of which 7 old ones are kept.
+    /// Returns the default configuration, which does not log data writes, rotates the file at 64
+    /// MiB and keeps 7 rotated files.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), writes: false, file_bytes: 64 << 20, old_files: 7 }
     }
 
-    /// Opens the file for the node called `node`, and starts the task that writes to it. The result
-    /// is for [`crate::Server::start_audited`].
+    /// Opens the log file and starts the task that writes to it. `node` is the node name that
+    /// appears in each line. Pass the result to [`crate::Server::start_audited`].
     ///
     /// # Errors
-    /// The file can't be opened.
+    /// Fails if the file cannot be opened.
     pub fn open(self, env: &Env, node: &str) -> io::Result<Audit> {
         let log = Arc::new(Log::open(self, Arc::clone(&env.clock), node)?);
         env.tasks.spawn(Box::pin(keep_writing(Arc::clone(&log), env.tasks.lane("audit"))));

@@ -1,4 +1,5 @@
-//! The same for code without a runtime: calls that block their thread until they are done.
+//! Provides a synchronous API for applications without an async runtime. Each method blocks the
+//! calling thread until the operation completes.
 //!
 //! ```
 //! let node = quorate::Builder::new("n1").start_blocking()?;
@@ -31,7 +32,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future of this crate (or any other one that needs no runtime) to its end on this thread.
+/// Blocks the current thread until `future` completes, and returns its output. Works with every
+/// future of this crate, and with any other future that does not require an async runtime.
 pub fn run<F: Future>(future: F) -> F::Output {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut future = pin!(future);
@@ -44,7 +46,8 @@ pub fn run<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// As [`crate::Node`].
+/// A running embedded node: the blocking version of [`crate::Node`]. Create one with
+/// [`crate::Builder::start_blocking`].
 #[derive(Debug)]
 pub struct Node(crate::Node);
 
@@ -53,37 +56,39 @@ impl Node {
         Self(node)
     }
 
-    /// A handle on the store.
+    /// Returns a blocking handle for reading and writing keys through this node.
     pub fn store(&self) -> Store {
         self.0.store().blocking()
     }
 
-    /// The same node for async code.
+    /// Returns the underlying async [`crate::Node`].
     pub fn as_async(&self) -> &crate::Node {
         &self.0
     }
 
-    /// As [`crate::Node::shutdown`].
+    /// Shuts the node down gracefully, and blocks until it has stopped. See
+    /// [`crate::Node::shutdown`].
     ///
     /// # Errors
-    /// The reason why the node had already ended by itself.
+    /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
+    /// unexpectedly.
     pub fn shutdown(self) -> Result<(), Error> {
         run(self.0.shutdown())
     }
 }
 
-/// As [`crate::Store`].
+/// A handle for reading and writing keys: the blocking version of [`crate::Store`].
 #[derive(Clone, Debug)]
 pub struct Store(crate::Store);
 
 impl crate::Store {
-    /// The same store for code without a runtime.
+    /// Returns a blocking handle that uses the same node and options as this handle.
     pub fn blocking(&self) -> Store {
         Store::new(self.clone())
     }
 }
 
-/// As [`crate::Scan`], but an iterator.
+/// An iterator over the keys that start with a prefix: the blocking version of [`crate::Scan`].
 #[derive(Clone, Debug)]
 pub struct Scan(crate::Scan);
 
@@ -95,15 +100,15 @@ impl Iterator for Scan {
     }
 }
 
-/// As [`crate::Subscription`].
+/// A pub/sub subscription: the blocking version of [`crate::Subscription`].
 #[derive(Debug)]
 pub struct Subscription(crate::Subscription);
 
 impl Subscription {
-    /// As [`crate::Subscription::next`].
+    /// Blocks until the next message arrives.
     ///
     /// # Errors
-    /// [`Error`].
+    /// Fails for the same reasons as [`crate::Subscription::next`].
     #[expect(clippy::should_implement_trait, reason = "it has no end of its own")]
     pub fn next(&mut self) -> Result<Message, Error> {
         run(self.0.next())
@@ -115,10 +120,10 @@ macro_rules! calls {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $output:ty;)*) => {
         impl Store {
             $(
-                #[doc = concat!("As [`crate::Store::", stringify!($name), "`].")]
+                #[doc = concat!("Blocking version of [`crate::Store::", stringify!($name), "`].")]
                 ///
                 /// # Errors
-                /// [`Error`].
+                /// Returns the same errors as the async method.
                 pub fn $name(&self, $($argument: $kind),*) -> Result<$output, Error> {
                     run(self.0.$name($($argument),*))
                 }
@@ -161,21 +166,21 @@ impl Store {
         Self(store)
     }
 
-    /// The same store for async code. Also gives access to other options:
+    /// Returns the underlying async handle. Use it to change options, as in
     /// `store.as_async().timeout(t).blocking()`.
     pub fn as_async(&self) -> &crate::Store {
         &self.0
     }
 
-    /// As [`crate::Store::scan`].
+    /// Returns an iterator over the keys that start with `prefix`. See [`crate::Store::scan`].
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> Scan {
         Scan(self.0.scan(prefix))
     }
 
-    /// As [`crate::Store::subscribe`].
+    /// Subscribes to the pub/sub `channels`.
     ///
     /// # Errors
-    /// [`Error`].
+    /// Fails for the same reasons as [`crate::Store::subscribe`].
     pub fn subscribe(
         &self,
         channels: impl IntoIterator<Item: AsRef<[u8]>>,
@@ -183,10 +188,10 @@ impl Store {
         run(self.0.subscribe(channels)).map(Subscription)
     }
 
-    /// As [`crate::Store::subscribe_to_patterns`].
+    /// Subscribes to all pub/sub channels that match one of the glob `patterns`.
     ///
     /// # Errors
-    /// [`Error`].
+    /// Fails for the same reasons as [`crate::Store::subscribe_to_patterns`].
     pub fn subscribe_to_patterns(
         &self,
         patterns: impl IntoIterator<Item: AsRef<[u8]>>,

@@ -1,4 +1,5 @@
-//! Starts a node from its settings.
+//! Defines [`Builder`], which collects and validates the configuration of an embedded node and then
+//! starts the node.
 
 use std::borrow::Cow;
 use std::path::PathBuf;
@@ -23,24 +24,26 @@ use crate::node::Node;
 use crate::plan::Plan;
 use crate::server::ServerConfig;
 
-/// Where a node keeps the keys.
+/// The storage engine that holds a node's keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Engine {
-    /// In memory, made durable by the log and by snapshots: the fastest for data that fit.
+    /// Keeps all keys in memory, and relies on the Raft log and snapshots for durability. This is
+    /// the fastest engine if the dataset fits in memory.
     #[default]
     Memory,
-    /// In sorted tables below [`Builder::data_dir`], for data that are larger than the memory, and
-    /// for short restarts.
+    /// Stores the keys in sorted tables under [`Builder::data_dir`]. Use this engine if the dataset
+    /// is larger than memory or if restarts must be fast.
     Disk {
-        /// Memory for data that are read or written often. About 100 MiB more are needed for data
-        /// that are not on the disk yet.
+        /// The size of the cache for frequently used data. This does not limit the node's total
+        /// memory use: for example, writes that have not been flushed to disk need about 100 MiB
+        /// more. See `docs/operate/sizing.md`.
         cache_bytes: u64,
     },
 }
 
 impl Engine {
-    /// [`Engine::Disk`] with 256 MiB of cache.
+    /// Returns [`Engine::Disk`] with a cache of 256 MiB.
     #[must_use]
     pub fn disk() -> Self {
         Self::Disk { cache_bytes: CACHE_BYTES }
@@ -59,11 +62,12 @@ const MEMORY_LOG_BYTES: u64 = 16 * 1024 * 1024;
 /// themselves.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The settings of a node that will run inside of this program, as a member of a cluster.
+/// Configures and starts an embedded node, which is a cluster member that runs inside your
+/// application.
 ///
 /// ```
 /// # quorate::blocking::run(async {
-/// // A cluster of one, in memory, without a port.
+/// // A single-node cluster that stores its data in memory and opens no port.
 /// let node = quorate::Builder::new("n1").start().await?;
 /// let store = node.store();
 /// store.set("greeting", "hello").await?;
@@ -71,7 +75,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 /// ```
 ///
-/// A durable node that Redis clients, HTTP clients and other processes can reach:
+/// The next node stores its data on disk, joins an existing cluster, and accepts connections from
+/// clients and other nodes:
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -129,8 +134,11 @@ impl Net for Both {
 }
 
 impl Builder {
-    /// A node with this name, in memory, without a port. A name has letters, digits, dots, dashes
-    /// and underscores. Another node of the cluster gets it only by replacing this one.
+    /// Creates a builder for a node called `name`. By default, the node stores everything in memory
+    /// and does not listen on a port.
+    ///
+    /// The name may contain letters, digits, dots, dashes and underscores. It must be unique in the
+    /// cluster: another node can reuse the name only by replacing this node.
     pub fn new(name: impl Into<String>) -> Self {
         let name = name.into();
         Self {
@@ -149,7 +157,8 @@ impl Builder {
         }
     }
 
-    /// Keeps all data in this directory. A node that is started with it again continues from there.
+    /// Stores the node's data in the directory `dir`. If you restart the node with the same
+    /// directory, the node recovers its keys and its cluster membership.
     #[must_use]
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.config.node.data_dir = dir.into();
@@ -157,9 +166,11 @@ impl Builder {
         self
     }
 
-    /// Keeps all data in this memory, which belongs to the caller. A node that is started with it
-    /// again continues from there, as after `kill -9`. This needs about twice the memory of the
-    /// data, plus the log since the last snapshot.
+    /// Stores the node's data on an in-memory disk that the caller owns. If you restart the node
+    /// with the same `disk`, the node recovers as it would after `kill -9`.
+    ///
+    /// The node needs memory for about twice the dataset, plus the Raft log since the last
+    /// snapshot.
     #[must_use]
     pub fn memory(mut self, disk: &MemoryDisk) -> Self {
         self.config.node.data_dir = format!("memory/{}", self.config.node.id).into();
@@ -167,8 +178,8 @@ impl Builder {
         self
     }
 
-    /// The engine for the keys. A directory keeps the engine that it was created with. The members
-    /// of a cluster may have different ones.
+    /// Selects the storage engine. The default is [`Engine::Memory`]. A data directory must always
+    /// be opened with the engine that created it. Members of one cluster may use different engines.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -191,11 +202,13 @@ impl Builder {
         self
     }
 
-    /// Accepts Redis clients, HTTP clients and other members at `addr` (`host:port`; port 0 picks a
-    /// free one, see [`Node::addrs`]). May be called more than once. If other machines can reach
-    /// the address, clients need a [`Builder::password`] and members a [`Builder::cluster_secret`].
-    /// [`Builder::insecure`] allows access without them. Listening on every address of the machine
-    /// (`0.0.0.0`) also needs [`Builder::advertise`].
+    /// Listens on `addr` (`host:port`) for Redis, etcd and HTTP clients and for other members. Port
+    /// 0 selects a free port, which [`Node::addrs`] reports. Call this method repeatedly to listen
+    /// on several addresses.
+    ///
+    /// A non-loopback address requires either both [`Builder::password`] and
+    /// [`Builder::cluster_secret`], or [`Builder::insecure`]. A wildcard address such as `0.0.0.0`
+    /// also requires [`Builder::advertise`].
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -211,7 +224,7 @@ impl Builder {
         self.listener(Listen::all(addr))
     }
 
-    /// Uses TLS at all ports.
+    /// Enables TLS for client connections on all listeners.
     ///
     /// ```no_run
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -226,16 +239,20 @@ impl Builder {
         self
     }
 
-    /// Shows a certificate to other members, and may require theirs. This needs a
-    /// [`Builder::cluster_secret`], with which connections between members are always encrypted.
+    /// Configures the certificate that this node presents to other members and, optionally, the CAs
+    /// that must have signed their certificates.
+    ///
+    /// Requires [`Builder::cluster_secret`]. With a cluster secret, connections between members are
+    /// encrypted even if you configure no certificates.
     #[must_use]
     pub fn member_certificates(mut self, files: MemberFiles) -> Self {
         self.members = Some(files);
         self
     }
 
-    /// Keeps an audit log of what clients at the ports do, and of changes of members. Calls of this
-    /// program through a [`crate::Store`] get no lines.
+    /// Enables the audit log, which records membership changes and security-relevant requests from
+    /// network clients. Requests that your application makes through a [`crate::Store`] are not
+    /// logged.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -253,46 +270,51 @@ impl Builder {
         self
     }
 
-    /// Accepts only some protocols at a port.
+    /// Adds a listener that accepts only the protocols specified in `listen`.
     #[must_use]
     pub fn listener(mut self, listen: Listen) -> Self {
         self.config.listeners.push(listen);
         self
     }
 
-    /// The address for others, `host` or `host:port`, if it is not the one where the node listens:
-    /// behind NAT, or in a container.
+    /// Sets the address (`host` or `host:port`) that clients and other members use to reach this
+    /// node. Set it if it differs from the listen address, for example behind NAT or in a
+    /// container.
     #[must_use]
     pub fn advertise(mut self, addr: impl Into<String>) -> Self {
         self.advertised = Some(addr.into());
         self
     }
 
-    /// Allows listening without a password or a cluster secret, even if other machines can reach
-    /// the port.
+    /// Allows the node to listen on a non-loopback address without a password or a cluster secret.
+    /// Anyone who can reach an unprotected port has full access to the data.
     #[must_use]
     pub fn insecure(mut self) -> Self {
         self.is_open = true;
         self
     }
 
-    /// Connects to the other members over a network inside of the process, without ports. There, a
-    /// node is found by its name, and [`Builder::join`] takes names.
+    /// Communicates with the other members over an in-process network instead of TCP. On this
+    /// network, a node's name is its address, so you pass node names to [`Builder::join`].
     #[must_use]
     pub fn network(mut self, network: &Network) -> Self {
         self.network = Some(network.clone());
         self
     }
 
-    /// Bootstraps a cluster, unless the node is already a member of one. This is the default for a
-    /// node without a port and without a network, because nobody could add it to another cluster.
+    /// Creates a new cluster with this node as its only member, unless the node already belongs to
+    /// a cluster.
+    ///
+    /// This is the default if the node has neither a listener for other members nor an in-process
+    /// network, because such a node could never be added to a cluster.
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
         self.config.node.entrance = JoinMode::Bootstrap;
         self
     }
 
-    /// Joins the cluster of any of these nodes, unless the node is already a member.
+    /// Joins an existing cluster by contacting any of the members at `addrs`, unless the node
+    /// already belongs to a cluster.
     #[must_use]
     pub fn join<I>(mut self, addrs: I) -> Self
     where
@@ -302,106 +324,117 @@ impl Builder {
         self
     }
 
-    /// Joins as a learner: a replica for reads, which never votes.
+    /// Makes the node join as a learner, which replicates the data and serves reads but does not
+    /// vote.
     #[must_use]
     pub fn learner(mut self) -> Self {
         self.config.node.learner = true;
         self
     }
 
-    /// The node's zone: a rack, an availability zone or a region. A
-    /// [policy](crate::Store::set_member_policy) spreads the voters over zones.
+    /// Sets the node's failure zone, such as a rack, an availability zone or a region. A
+    /// [member policy](crate::Store::set_member_policy) distributes the voters across zones.
     #[must_use]
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.config.node.zone = zone.into();
         self
     }
 
-    /// The name under which clients of Redis Sentinel ask for the leader, instead of `quorate`.
-    /// Give the same one to every member.
+    /// Sets the master name that Redis Sentinel clients use to look up the leader. The default is
+    /// `quorate`. Configure the same name on every member.
     #[must_use]
     pub fn master_name(mut self, name: impl Into<String>) -> Self {
         self.config.node.master_name = name.into();
         self
     }
 
-    /// Answers clients of Redis Cluster, which see one shard whose master is the leader.
+    /// Enables support for Redis Cluster clients. These clients see a single shard whose master is
+    /// the Raft leader.
     #[must_use]
     pub fn cluster_mode(mut self) -> Self {
         self.config.node.cluster_mode = true;
         self
     }
 
-    /// If the node has lost its data, it takes its old place when it joins: that of the member with
-    /// its name and address, if that member does not run.
+    /// Allows the node to rejoin automatically after losing its data. The empty node replaces the
+    /// member that has the same name and address, provided that this member is not running. Cannot
+    /// be combined with [`Builder::bootstrap`].
     #[must_use]
     pub fn replace_lost(mut self) -> Self {
         self.config.node.replace_lost = true;
         self
     }
 
-    /// How long [`Builder::start`] waits until a new node is a voting member; a minute by default.
+    /// Sets how long [`Builder::start`] waits for a new node to finish joining the cluster. The
+    /// default is one minute.
     #[must_use]
     pub fn join_time(mut self, limit: Duration) -> Self {
         self.join_time = limit;
         self
     }
 
-    /// The consistency of reads that do not choose their own.
+    /// Sets the node's default consistency level for reads. [`crate::Store::consistency`] overrides
+    /// the level for one handle.
     #[must_use]
     pub fn consistency(mut self, consistency: Consistency) -> Self {
         self.config.node.consistency = consistency;
         self
     }
 
-    /// Whether every write has a name, so that it can be repeated when its outcome is unknown. This
-    /// is on by default. Without names, such writes fail with [`crate::Error::Unknown`], and the
-    /// cluster need not remember them. (It keeps some 100 bytes per write for a quarter of an hour,
-    /// for at most a million writes.)
+    /// Sets whether the library automatically attaches an idempotency key to each write, so that it
+    /// can safely retry a write whose outcome is unknown. Enabled by default.
+    ///
+    /// If disabled, such a write fails with [`crate::Error::Unknown`] instead. In return, the
+    /// cluster saves the memory for deduplication: about 250 bytes plus the reply per write, kept
+    /// for 15 minutes and for at most about a million writes.
     #[must_use]
     pub fn exactly_once(mut self, yes: bool) -> Self {
         self.exactly_once = yes;
         self
     }
 
-    /// The password for clients that use a port.
+    /// Sets the password with which network clients must authenticate.
     #[must_use]
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.config.password = Some(password.into());
         self
     }
 
-    /// The secret that proves to members that they belong together.
+    /// Sets the shared secret with which the members of the cluster authenticate each other.
     #[must_use]
     pub fn cluster_secret(mut self, secret: Secret) -> Self {
         self.config.node.secret = secret;
         self
     }
 
-    /// The timing of the Raft group. It must be the same on every member.
+    /// Sets Raft's tick length, election timeout and heartbeat interval. All members must use the
+    /// same values.
     #[must_use]
     pub fn pace(mut self, pace: Pace) -> Self {
         self.config.node.pace = pace;
         self
     }
 
-    /// The history of versioned keys is compacted when it is older than this. Default: an hour.
+    /// Sets how long old revisions of versioned keys are retained before they are compacted. The
+    /// default is one hour.
     #[must_use]
     pub fn history_time(mut self, time: Duration) -> Self {
         self.config.node.history_time = time;
         self
     }
 
-    /// The history is also compacted when it is larger than this. Default: a quarter of the memory
-    /// limit, or 1 GiB if there is none.
+    /// Limits the size of the history of versioned keys. Above this size, old revisions are
+    /// compacted even before [`Builder::history_time`] has passed. The default is a quarter of the
+    /// memory limit, or 1 GiB without a memory limit.
     #[must_use]
     pub fn history_size(mut self, bytes: u64) -> Self {
         self.config.node.history_bytes = Some(bytes);
         self
     }
 
-    /// Changes any other setting. These changes are made last, so they replace those of all other
-    /// methods, in whatever order these are called.
+    /// Modifies the [`ServerConfig`] directly, for settings that have no builder method. The
+    /// builder runs `change` last, so its changes override the other builder methods regardless of
+    /// call order.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -416,20 +449,28 @@ impl Builder {
         self
     }
 
-    /// Starts the node on a thread of its own, and returns when it has reached its role. A new node
-    /// is then a voting member that has caught up, a learner if requested, or a spare. A node that
-    /// was a member before is running, and its calls wait until enough other members are.
+    /// Starts the node on a dedicated thread, and waits until the node is ready.
+    ///
+    /// A node that bootstraps a cluster is ready when it is the leader. A joining node is ready
+    /// when it has caught up and become a voter, or when it has been added as a learner or spare
+    /// that will not be promoted. A node that waits for [`crate::Store::add_member`] is ready as
+    /// soon as it runs.
+    ///
+    /// A restarted member can be ready before a majority is available. Its operations then wait for
+    /// a majority, up to their timeout.
     ///
     /// # Errors
-    /// [`OpenError`]; then the node is not running.
+    /// Returns an [`OpenError`] if the node cannot start or cannot join. The node is not left
+    /// running.
     pub async fn start(self) -> Result<Node, OpenError> {
         Node::start(self.plan()?).await
     }
 
-    /// As [`Builder::start`], for code without a runtime.
+    /// Starts the node like [`Builder::start`], but blocks the calling thread and returns a node
+    /// with a synchronous API.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Fails for the same reasons as [`Builder::start`].
     pub fn start_blocking(self) -> Result<blocking::Node, OpenError> {
         blocking::run(self.start()).map(blocking::Node::new)
     }

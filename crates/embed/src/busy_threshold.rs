@@ -1,4 +1,5 @@
-//! `CONFIG SET busy-reply-threshold`: how long writes wait for a script while this node leads.
+//! Implements `CONFIG SET busy-reply-threshold`, which sets how long writes wait for a running
+//! script while this node is the leader.
 
 use std::time::Duration;
 

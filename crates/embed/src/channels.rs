@@ -1,5 +1,5 @@
-//! Messages between programs: a message that is published on any node reaches the subscribers on
-//! all nodes.
+//! Implements the library's pub/sub API. A message that is published on any node is delivered to
+//! the subscribers on all nodes.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -19,19 +19,21 @@ use crate::store::Store;
 /// slow subscribers.
 const ON_THE_WAY_MAX: usize = 64;
 
-/// A message that a [`Subscription`] receives.
+/// A pub/sub message received by a [`Subscription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The channel to which it was published.
+    /// The channel that the message was published to.
     pub channel: Bytes,
-    /// The pattern that matched the channel; `None` if the subscription names the channel.
+    /// The pattern that matched the channel, or `None` if the subscription is to an exact channel
+    /// name.
     pub pattern: Option<Bytes>,
-    /// The content.
+    /// The body of the message.
     pub payload: Bytes,
 }
 
-/// Receives messages until it is dropped: see [`Store::subscribe`].
+/// A pub/sub subscription, created by [`Store::subscribe`] or [`Store::subscribe_to_patterns`].
+/// Drop it to unsubscribe.
 #[derive(Debug)]
 pub struct Subscription {
     store: Store,
@@ -43,11 +45,11 @@ fn topic(kind: TopicKind, name: &[u8]) -> Result<Topic, Error> {
 }
 
 impl Store {
-    /// Sends a message to all present subscribers of `channel`, on any node and with any protocol.
-    /// Returns their number.
+    /// Publishes a message to the current subscribers of `channel`, on all nodes and protocols.
+    /// Returns the number of subscribers.
     ///
-    /// Each subscriber gets it at most once, and it is not stored. A subscriber that has received
-    /// it can see all writes that were done before the call.
+    /// Delivery is at most once, and the message is not stored. A subscriber that receives the
+    /// message can read every write that completed before `publish` was called.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -60,7 +62,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Invalid`] if the channel name or the payload is too long, or if the channel
+    /// is reserved for Sentinel events. See [`Error`] for other failures.
     pub async fn publish(
         &self,
         channel: impl AsRef<[u8]>,
@@ -77,10 +80,11 @@ impl Store {
         self.ask(|answer| Request::Publish(message, answer)).await?
     }
 
-    /// Receives everything that is published to any of `channels` from now on.
+    /// Subscribes to `channels`. The subscription receives the messages that are published after
+    /// this method returns.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn subscribe(
         &self,
         channels: impl IntoIterator<Item: AsRef<[u8]>>,
@@ -88,11 +92,11 @@ impl Store {
         self.listen(TopicKind::Channel, channels).await
     }
 
-    /// Receives everything that is published to channels whose names match any of `patterns`
-    /// (`news.*`), once for each pattern that matches.
+    /// Subscribes to all channels that match one of the glob `patterns`, such as `news.*`. A
+    /// message is delivered once for each matching pattern.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn subscribe_to_patterns(
         &self,
         patterns: impl IntoIterator<Item: AsRef<[u8]>>,
@@ -115,12 +119,13 @@ impl Store {
 }
 
 impl Subscription {
-    /// The next message. If the future is dropped, no message is lost.
+    /// Waits for the next message. This method is cancel-safe: dropping the future does not lose a
+    /// message.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when too many messages were waiting and the node has ended the
-    /// subscription, and [`Error::Stopped`] when the node has ended. Subscribe again to continue;
-    /// messages in between are lost.
+    /// Returns [`Error::Overloaded`] if the node cancelled the subscription because too many
+    /// messages were unread, and [`Error::Stopped`] if the node has stopped. Create a new
+    /// subscription to continue. Messages published in the meantime are lost.
     pub async fn next(&mut self) -> Result<Message, Error> {
         match self.messages.recv().await {
             Some(message) => message,

@@ -1,4 +1,5 @@
-//! The reason why a node has ended: set once by its thread, read by every handle.
+//! Records why an embedded node has stopped. The node's thread sets the reason once, and `Store`
+//! handles include the reason in their errors.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,9 +1,9 @@
-//! Requests that handles on other threads send to a node, and how they are repeated until they are
-//! done.
+//! Executes the requests that `Store` handles send to the node's thread, and retries transient
+//! failures until the request times out.
 //!
-//! A write with an idempotency key may be repeated even if its outcome is unknown: the idempotency
-//! table returns the earlier answer. Without a name, a write is repeated only if it was certainly
-//! not applied.
+//! A write with an idempotency key is retried even if its outcome is unknown, because the cluster
+//! detects a duplicate and returns the original reply. A write without an idempotency key is
+//! retried only if it was definitely not applied.
 
 use std::future::poll_fn;
 use std::pin::pin;

@@ -1,4 +1,5 @@
-//! The errors of calls. Their kinds tell what to do.
+//! Defines the library's error types: [`Error`] for operations on a running node, and [`OpenError`]
+//! for starting a node.
 
 use std::borrow::Cow;
 
@@ -6,66 +7,72 @@ use quorate_api::ReplyError;
 
 use crate::server::ServeError;
 
-/// Why a call has no result. What the caller should do depends on the [`ErrorKind`].
+/// The error of a failed operation. Use [`Error::kind`] to decide how to handle it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Nothing was changed and nothing will be.
+    /// The operation did not take effect and never will, for example because the cluster had no
+    /// leader. It is safe to retry.
     #[error("not applied: {reason}")]
     NotApplied {
-        /// The reason.
+        /// Why the operation was not applied.
         reason: Cow<'static, str>,
-        /// The client address of a member that may be able to answer.
+        /// The client address of a member that may be able to serve the request, if one is known.
         hint: Option<String>,
     },
-    /// The write may have taken effect, or may still do so.
+    /// The outcome of the write is unknown. The write may have taken effect, or may still take
+    /// effect later.
     #[error("outcome unknown: {reason}")]
     Unknown {
         /// Why the outcome is unknown.
         reason: Cow<'static, str>,
     },
-    /// A limit was exceeded for longer than the call waits. Nothing was changed.
+    /// A resource limit was exceeded for as long as the library retried the operation. No data was
+    /// changed.
     #[error("overloaded: {reason}")]
     Overloaded {
-        /// The limit.
+        /// A description of the limit that was exceeded.
         reason: Cow<'static, str>,
     },
-    /// This node has ended. Nothing was changed.
+    /// The embedded node has stopped. No data was changed.
     #[error("stopped: {reason}")]
     Stopped {
-        /// Why it ended.
+        /// Why the node stopped.
         reason: Cow<'static, str>,
     },
-    /// The cluster has checked the request and refuses it. This is a result: every node gives the
-    /// same answer.
+    /// The cluster evaluated the request and returned an error reply, such as `WRONGTYPE`. Every
+    /// node would return the same reply.
     #[error("rejected: {}", .0.message)]
     Rejected(ReplyError),
-    /// The request is not valid, and was not sent.
+    /// The arguments are invalid, so the library did not send the request.
     #[error("invalid: {0}")]
     Invalid(Cow<'static, str>),
 }
 
-/// What a caller should do about an [`Error`].
+/// The category of an [`Error`], which determines how the caller should handle the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The call can be repeated safely, later or on another node. It was already repeated for as
-    /// long as its timeout.
+    /// The operation had no effect, although the library retried it until the timeout. You can
+    /// safely retry it later or on another node.
     NotApplied,
-    /// Check the data, or repeat the call with the same [`crate::Store::idempotency_key`].
+    /// The write may or may not take effect. Read the data to check, or retry with the same
+    /// [`crate::Store::idempotency_key`] if you set one for the first attempt.
     Unknown,
-    /// The call can be repeated safely, but make fewer calls at a time.
+    /// A resource limit was exceeded, and the operation had no effect. Retry with fewer concurrent
+    /// operations.
     Overloaded,
-    /// Start the node again, or ask another one.
+    /// The node has stopped. Restart it, or use another node.
     Stopped,
-    /// Change the request or the data. The same call would get the same answer.
+    /// The cluster returned an error reply. A retry fails in the same way unless you change the
+    /// request or the data.
     Rejected,
-    /// Correct the call: it breaks a rule of the interface.
+    /// The arguments are invalid. Fix the calling code.
     Invalid,
 }
 
 impl Error {
-    /// Its kind.
+    /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotApplied { .. } => ErrorKind::NotApplied,
@@ -77,7 +84,8 @@ impl Error {
         }
     }
 
-    /// True when nothing was changed and the same call may succeed later.
+    /// Returns true if the operation had no effect and may succeed when retried, which applies to
+    /// [`Error::NotApplied`] and [`Error::Overloaded`].
     pub fn is_safe_to_retry(&self) -> bool {
         matches!(self.kind(), ErrorKind::NotApplied | ErrorKind::Overloaded)
     }
@@ -106,33 +114,34 @@ impl From<quorate_api::Error> for Error {
     }
 }
 
-/// Why a [`crate::Node`] could not be started.
+/// The error returned when a [`crate::Node`] fails to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Its port or its data directory can't be used. Nothing was changed.
+    /// The node cannot listen on its port or cannot use its data directory. No data was changed.
     #[error(transparent)]
     Serve(#[from] ServeError),
-    /// The system can't provide a thread for it.
+    /// The node's thread could not be created, or panicked during startup.
     #[error("can't start the node's thread: {0}")]
     Thread(std::io::Error),
-    /// The node was running, but no member has added it in time, so it was stopped. The same call
-    /// continues where this one has ended.
+    /// The node started but did not finish joining within [`crate::Builder::join_time`], so it was
+    /// stopped. Start it again with the same settings to resume joining.
     #[error("the node did not finish joining the cluster within {waited:?}: {reason}")]
     NotJoined {
-        /// How long it has waited.
+        /// How long the node waited to join.
         waited: std::time::Duration,
-        /// Why it was not added.
+        /// The node's role and what the node was waiting for when the timeout expired.
         reason: String,
     },
-    /// The node was running, but a member has refused to add it, or it has ended by itself.
-    /// Somebody must correct the reason.
+    /// A member refused to add the node, or the node stopped while joining. Retrying does not help
+    /// until you fix the cause.
     #[error("the node was not added to the cluster: {reason}")]
     Refused {
-        /// Which node has refused, and why.
+        /// Which member refused the node and why, or why the node stopped.
         reason: String,
     },
-    /// The settings contradict each other, or strangers could reach the data.
+    /// The configuration is invalid or contradictory, or would expose the data to other hosts
+    /// without authentication.
     #[error("invalid: {0}")]
     Invalid(Cow<'static, str>),
 }

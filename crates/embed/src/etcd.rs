@@ -1,4 +1,4 @@
-//! Connects etcd's API to the node, and its JSON gateway to the HTTP server.
+//! Creates the node's etcd API server, and mounts the etcd JSON gateway in the HTTP server.
 
 use std::pin::pin;
 use std::rc::Rc;

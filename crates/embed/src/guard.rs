@@ -1,8 +1,8 @@
-//! Checks a node's name, where it listens, and the addresses that others use for it. Used by
-//! programs and by the binary.
+//! Validates a node's name, listen addresses and advertised addresses, for both the library and the
+//! binary.
 //!
-//! The same setting has different names in a program and on the command line (`.password(..)`,
-//! `--password-file`). [`Words`] has these names for error messages.
+//! A setting has different names in the library and on the command line, such as `.password(..)`
+//! and `--password-file`. The caller passes [`Words`] to select the names that error messages use.
 
 pub use quorate_api::name::check_name;
 use quorate_env::mux::Protocol;
@@ -10,23 +10,24 @@ use quorate_env::mux::Protocol;
 use crate::address::{self, Address};
 use crate::listen::Listen;
 
-/// The names of settings that an error message recommends.
+/// The names by which error messages refer to settings: either builder methods or command-line
+/// flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Words {
-    /// The setting for the clients' password.
+    /// The name of the setting for the client password.
     pub password: &'static str,
-    /// The setting for the members' secret.
+    /// The name of the setting for the cluster secret.
     pub cluster_secret: &'static str,
-    /// The setting that allows access without any of these.
+    /// The name of the setting that allows unauthenticated access from other hosts.
     pub insecure: &'static str,
-    /// The setting for the node's address for others.
+    /// The name of the setting for the advertised address.
     pub advertise: &'static str,
-    /// The setting for its address for other members, if that is a different one.
+    /// The name of the setting that advertises a separate address to other members.
     pub peer_advertise: &'static str,
 }
 
 impl Words {
-    /// The names in [`crate::Builder`].
+    /// The setting names that [`crate::Builder`] uses.
     pub const BUILDER: Self = Self {
         password: "a password",
         cluster_secret: "a cluster_secret",
@@ -36,23 +37,23 @@ impl Words {
     };
 }
 
-/// The protection that a node has.
+/// The authentication that is configured on a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Guards {
-    /// Clients need a password or a certificate.
+    /// True if clients must authenticate with a password or a certificate.
     pub password: bool,
-    /// Peers need the cluster's secret.
+    /// True if other members must authenticate with the cluster secret.
     pub cluster_secret: bool,
-    /// The operator allows access without protection.
+    /// True if the operator explicitly allows unauthenticated access from other hosts.
     pub insecure: bool,
 }
 
-/// A setting as it was given.
+/// The name and the unparsed value of a setting.
 #[derive(Clone, Debug)]
 pub struct Setting<'a> {
-    /// The name of the setting, for messages.
+    /// The name of the setting, as shown in error messages.
     pub place: &'a str,
-    /// Its value.
+    /// The value that the user specified.
     pub text: &'a str,
 }
 
@@ -62,25 +63,25 @@ impl Setting<'_> {
     }
 }
 
-/// A listener with a valid address.
+/// A listener whose address has been parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exposure {
-    /// The name of the setting, for messages.
+    /// The name of the setting that configured the listener, as shown in error messages.
     pub place: String,
-    /// Its address.
+    /// The listen address.
     pub address: Address,
-    /// The protocols that it accepts.
+    /// The protocols that the listener accepts.
     pub protocols: Vec<Protocol>,
 }
 
-/// The name under which programs for version 0.1.0 know it.
+/// An alias of `Exposure`, kept for compatibility with version 0.1.0.
 pub use Exposure as Door;
 
 impl Exposure {
-    /// Reads a listener's address.
+    /// Parses the address of `listen`. `place` is the setting name to show in error messages.
     ///
     /// # Errors
-    /// It is not a valid address.
+    /// Fails if the address is not a valid `host:port`.
     pub fn of(place: &str, listen: &Listen) -> Result<Self, String> {
         let refused = |advice: String| Setting { place, text: &listen.addr }.refused(&advice);
         let address = Address::parse(&listen.addr).map_err(refused)?;
@@ -91,10 +92,12 @@ impl Exposure {
         self.protocols.contains(&protocol)
     }
 
-    /// Fails if strangers could reach the data without protection. This may have to look up a name.
+    /// Checks that the listener does not expose the data to other hosts without authentication,
+    /// unless `guards.insecure` is set. May block on a DNS lookup.
     ///
     /// # Errors
-    /// They could; the text recommends settings.
+    /// Fails if the host name cannot be resolved, or if a non-loopback listener is unprotected. In
+    /// the second case, the message lists the missing settings.
     pub fn check(&self, guards: Guards, words: &Words) -> Result<(), String> {
         if guards.insecure {
             return Ok(());
@@ -133,12 +136,13 @@ impl Exposure {
     }
 }
 
-/// The addresses for others; empty: where the node listens.
+/// The addresses that a node advertises. An empty string means that the node advertises its listen
+/// address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertised {
-    /// For clients.
+    /// The address advertised to clients.
     pub client: String,
-    /// For other members.
+    /// The address advertised to other members.
     pub peer: String,
 }
 
@@ -154,11 +158,12 @@ fn told_of(exposures: &[Exposure]) -> (Nth<'_>, Nth<'_>) {
 }
 
 impl Advertised {
-    /// The addresses that `advertise` (`host` or `host:port`) and `peer_advertise` mean for a node
-    /// with these listeners.
+    /// Computes the advertised addresses from the settings `advertise` (`host` or `host:port`) and
+    /// `peer_advertise` (`host:port`). A missing port is taken from the corresponding listener in
+    /// `exposures`.
     ///
     /// # Errors
-    /// One of them is not an address that others can connect to.
+    /// Fails if an address is malformed, is a wildcard address, or has port 0.
     pub fn of(
         exposures: &[Exposure],
         advertise: Option<&Setting<'_>>,
@@ -192,11 +197,12 @@ impl Advertised {
         Ok(advertised)
     }
 
-    /// Checks that no address stands for every address of a machine, because others can't connect
-    /// to that.
+    /// Checks that the node will not advertise a wildcard address, which other hosts cannot connect
+    /// to.
     ///
     /// # Errors
-    /// One of them does.
+    /// Fails if the listener for clients or for members has a wildcard address and no advertised
+    /// address.
     pub fn check(&self, exposures: &[Exposure], words: &Words) -> Result<(), String> {
         let (client, peer) = told_of(exposures);
         let told =

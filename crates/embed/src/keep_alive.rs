@@ -1,6 +1,8 @@
-//! How long a client may be silent before the system checks whether it is still there. A client
-//! that loses its power or its way through a NAT does not close its connection, which would stay
-//! for ever.
+//! Implements the `tcp-keepalive` setting: how long a connection can be idle before the operating
+//! system sends keepalive probes.
+//!
+//! A client that loses power or its NAT mapping never closes its connection. Without probes, the
+//! connection would stay open indefinitely.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! Typed calls on keys.
+//! Implements the typed key-value methods of [`Store`], such as `get`, `set` and
+//! `compare_and_swap`.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,9 +12,11 @@ use crate::scan::Scan;
 use crate::store::Store;
 use crate::transaction::Transaction;
 
-/// The place of a write in the order of all writes of the cluster. A later write of any key has a
-/// higher revision, on every node and after every failure. Used as a *fencing token*, it
-/// distinguishes an earlier holder of a lock from the present one.
+/// The position of a write in the cluster-wide order of writes.
+///
+/// A later write to any key has a higher revision, on every node and across failures. You can
+/// therefore use a revision as a fencing token, to distinguish the current holder of a lock from an
+/// earlier holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub u64);
 
@@ -23,27 +26,28 @@ impl std::fmt::Display for Revision {
     }
 }
 
-/// A value, with its revision and expiry.
+/// A key's value and metadata, as returned by [`Store::get_entry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The value.
+    /// The key's value.
     pub value: Bytes,
-    /// The revision of its last change.
+    /// The revision of the last write to the key.
     pub revision: Revision,
-    /// When it expires.
+    /// The time at which the key expires, or `None` if the key has no TTL.
     pub expires_at: Option<SystemTime>,
 }
 
-/// The condition on a key for [`Store::compare_and_swap`].
+/// The condition that a key must meet for [`Store::compare_and_swap`] or a conditional [`Put`] to
+/// succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// The key does not exist.
+    /// The key must not exist.
     Absent,
-    /// The key exists, with any value.
+    /// The key must exist, and may have any value.
     Present,
-    /// This write was its last change.
+    /// The last write to the key must have this revision.
     Revision(Revision),
-    /// It has this value.
+    /// The key must have exactly this value.
     Value(Bytes),
 }
 
@@ -56,17 +60,17 @@ impl From<Revision> for Expected {
 /// The result of a conditional write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Swap {
-    /// The write was done; this is the key's new revision.
+    /// The write succeeded. Contains the key's new revision.
     Done(Revision),
     /// The key did not meet the condition, and was not changed.
     Differs {
-        /// The key's revision; `None` when it does not exist.
+        /// The key's current revision, or `None` if the key does not exist.
         current: Option<Revision>,
     },
 }
 
 impl Swap {
-    /// The new revision, if the write was done.
+    /// Returns the key's new revision, or `None` if the key did not meet the condition.
     pub fn done(self) -> Option<Revision> {
         match self {
             Self::Done(revision) => Some(revision),
@@ -75,7 +79,8 @@ impl Swap {
     }
 }
 
-/// A write of one key, with all options.
+/// A write to one key, with an optional condition and an optional TTL. Execute it with
+/// [`Store::put`].
 ///
 /// ```
 /// # quorate::blocking::run(async {
@@ -84,7 +89,7 @@ impl Swap {
 /// use quorate::{Expected, Put};
 /// let put = Put::new("job:7", "mine").expect(Expected::Absent).ttl(std::time::Duration::from_secs(30));
 /// assert!(store.put(put.clone()).await?.done().is_some());
-/// assert!(store.put(put).await?.done().is_none(), "somebody has it");
+/// assert!(store.put(put).await?.done().is_none(), "the key already exists");
 /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,20 +101,20 @@ pub struct Put {
 }
 
 impl Put {
-    /// Sets `key` without a condition.
+    /// Creates a write that sets `key` to `value`, without a condition or a TTL.
     pub fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         let copy = Bytes::copy_from_slice;
         Self { key: copy(key.as_ref()), value: copy(value.as_ref()), expected: None, ttl: None }
     }
 
-    /// Writes only if the key meets this condition.
+    /// Makes the write conditional: it takes effect only if the key matches `expected`.
     #[must_use]
     pub fn expect(self, expected: impl Into<Expected>) -> Self {
         Self { expected: Some(expected.into()), ..self }
     }
 
-    /// Sets a time to live, exact to the millisecond. Without it the key never expires, even if it
-    /// had a time to live before.
+    /// Sets the key's time to live, with millisecond precision. A write without a TTL removes any
+    /// existing TTL from the key.
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { ttl: Some(ttl), ..self }
@@ -181,7 +186,7 @@ fn entry(reply: Reply) -> Result<Option<Entry>, Error> {
 }
 
 impl Store {
-    /// The key's value.
+    /// Returns the value of `key`, or `None` if the key does not exist.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -194,7 +199,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
         match self.call(OwnedArgs::new([b"GET", key.as_ref()])).await? {
             Reply::Bulk(value) => Ok(Some(value)),
@@ -203,7 +208,7 @@ impl Store {
         }
     }
 
-    /// The key's value, revision and expiry.
+    /// Returns the value, revision and expiry time of `key`, or `None` if the key does not exist.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -217,12 +222,12 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn get_entry(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
         entry(self.call(OwnedArgs::new([b"KV.GET", key.as_ref()])).await?)
     }
 
-    /// Sets the key, without a time to live.
+    /// Sets `key` to `value` and removes any existing TTL. Returns the revision of the write.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -230,12 +235,12 @@ impl Store {
     /// # let store = node.store();
     /// let first = store.set("a", "1").await?;
     /// let second = store.set("b", [0, 255]).await?;
-    /// assert!(second > first, "one order for all keys");
+    /// assert!(second > first, "revisions increase across all keys");
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn set(
         &self,
         key: impl AsRef<[u8]>,
@@ -249,7 +254,9 @@ impl Store {
         }
     }
 
-    /// Sets the key if it meets the condition, atomically.
+    /// Atomically sets `key` to `value` if the key matches `expected`, which is a [`Revision`] or
+    /// another [`Expected`] condition. Otherwise, returns [`Swap::Differs`] and leaves the key
+    /// unchanged.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -258,14 +265,14 @@ impl Store {
     /// use quorate::{Expected, Swap};
     /// let first = store.set("config", "v1").await?;
     /// let Swap::Done(second) = store.compare_and_swap("config", first, "v2").await? else { panic!() };
-    /// // Somebody who still believes in the first version loses.
+    /// // A write that still expects the first revision fails.
     /// let late = store.compare_and_swap("config", first, "v3").await?;
     /// assert_eq!(late, Swap::Differs { current: Some(second) });
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn compare_and_swap(
         &self,
         key: impl AsRef<[u8]>,
@@ -275,7 +282,8 @@ impl Store {
         self.put(Put::new(key, value).expect(expected)).await
     }
 
-    /// Does the write.
+    /// Writes a key with the condition and TTL specified in `put`. Returns [`Swap::Differs`] if the
+    /// key does not meet the condition.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -285,12 +293,12 @@ impl Store {
     /// use std::time::Duration;
     /// let lease = Put::new("lock", "me").expect(Expected::Absent).ttl(Duration::from_secs(30));
     /// assert!(store.put(lease.clone()).await?.done().is_some());
-    /// assert!(store.put(lease).await?.done().is_none(), "somebody has it");
+    /// assert!(store.put(lease).await?.done().is_none(), "the key already exists");
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn put(&self, put: Put) -> Result<Swap, Error> {
         let ttl = put.ttl.map(ttl_ms).transpose()?;
         if let Some(Expected::Value(wanted)) = &put.expected {
@@ -336,7 +344,7 @@ impl Store {
         }
     }
 
-    /// Deletes the key; true if it existed.
+    /// Deletes `key`. Returns true if the key existed.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -344,17 +352,18 @@ impl Store {
     /// # let store = node.store();
     /// store.set("a", "1").await?;
     /// assert!(store.delete("a").await?);
-    /// assert!(!store.delete("a").await?, "it is gone already");
+    /// assert!(!store.delete("a").await?, "the key no longer exists");
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         Ok(number(&self.call(OwnedArgs::new([b"DEL", key.as_ref()])).await?)? == 1)
     }
 
-    /// Deletes the key if this write was its last change; true if it was deleted.
+    /// Deletes `key` only if its current revision is `revision`. Returns true if the key was
+    /// deleted.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -368,7 +377,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn delete_if(
         &self,
         key: impl AsRef<[u8]>,
@@ -379,7 +388,8 @@ impl Store {
         Ok(swap(&self.call(OwnedArgs::new(parts)).await?)?.done().is_some())
     }
 
-    /// Adds `by` to the number in the key (0 if there is none), and returns the sum.
+    /// Atomically adds `by` to the integer stored at `key`, and returns the new value. A missing
+    /// key counts as 0.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -392,15 +402,15 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Rejected`] when the value is not a number or the sum is too large, or another
-    /// [`Error`].
+    /// Returns [`Error::Rejected`] if the value is not an integer or the result would overflow. See
+    /// [`Error`] for other failures.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         let by = by.to_string();
         let parts = [b"INCRBY".as_slice(), key.as_ref(), by.as_bytes()];
         number(&self.call(OwnedArgs::new(parts)).await?)
     }
 
-    /// Makes the key expire after `ttl`; false when it does not exist.
+    /// Sets the time to live of `key`. Returns false if the key does not exist.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -415,14 +425,15 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Invalid`] if `ttl` is shorter than one millisecond. See [`Error`] for other
+    /// failures.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool, Error> {
         let ms = ttl_ms(ttl)?.to_string();
         let parts = [b"PEXPIRE".as_slice(), key.as_ref(), ms.as_bytes()];
         Ok(number(&self.call(OwnedArgs::new(parts)).await?)? == 1)
     }
 
-    /// Removes the key's time to live; false when it does not exist or has none.
+    /// Removes the time to live of `key`. Returns false if the key does not exist or has no TTL.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -432,17 +443,18 @@ impl Store {
     /// store.set("session", "alice").await?;
     /// store.expire("session", Duration::from_secs(60)).await?;
     /// assert!(store.persist("session").await?);
-    /// assert!(!store.persist("session").await?, "it stays already");
+    /// assert!(!store.persist("session").await?, "the key no longer has a TTL");
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         Ok(number(&self.call(OwnedArgs::new([b"PERSIST", key.as_ref()])).await?)? == 1)
     }
 
-    /// Goes through all keys that begin with `prefix`; an empty prefix means all keys.
+    /// Returns a cursor over all keys that start with `prefix`. An empty prefix matches every key
+    /// in this handle's database.
     ///
     /// ```
     /// # quorate::blocking::run(async {

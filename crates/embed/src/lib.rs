@@ -1,15 +1,17 @@
-//! Quorate: a distributed, fault-tolerant, durable, linearizable key-value store, inside of your
-//! program.
+//! Embeds Quorate, a distributed, fault-tolerant, durable and linearizable key-value store, in your
+//! application.
 //!
-//! A [`Node`] is one member of a cluster, on a thread of its own. A [`Store`] is a handle for any
-//! thread and any async runtime; [`blocking::Store`] is for code without one.
+//! Use a [`Builder`] to start a [`Node`], which is a cluster member that runs on a dedicated
+//! thread. Read and write keys through a [`Store`], a handle that works on any thread and with any
+//! async runtime. Applications without a runtime use [`blocking::Store`]. A sharded cluster does
+//! not support embedded nodes.
 //!
 //! ```
 //! # quorate::blocking::run(async {
 //! use quorate::{Builder, Network};
 //!
-//! // Three nodes in one process, without ports. Between machines: `.data_dir(..)`, `.listen("host:port")`
-//! // and `.join(["host:port"])` in place of `.network(..)`.
+//! // Three nodes on an in-process network. For nodes on separate hosts, replace `.network(..)`
+//! // with `.data_dir(..)`, `.listen("host:port")` and `.join(["host:port"])`.
 //! let network = Network::new();
 //! let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
 //! let n2 = Builder::new("n2").network(&network).join(["n1"]).start().await?;
@@ -21,25 +23,30 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 //!
-//! # What a call promises
+//! `docs/use/library.md` is the user guide. The `examples/` directory includes a lock, a leader
+//! election and a job queue, and [`testkit`] provides in-process clusters for your tests.
 //!
-//! A call returns when it is done; there is nothing else to wait for. A write has then taken effect
-//! on a majority, exactly once, and durably if nodes have a directory. If something goes wrong on
-//! the way (a leader dies, an answer is lost), the write is repeated with the same name, which the
-//! cluster recognises. A read is linearizable unless [`Store::consistency`] says otherwise. Any
-//! other problem is an [`Error`], and its [`ErrorKind`] tells what to do. `docs/use/library.md` is
-//! the guide, `docs/concepts/promises.md` the fine print, `examples/` has a lock, a leader election
-//! and a job queue, [`testkit`] clusters for your tests.
+//! # Guarantees
+//!
+//! When a write returns successfully, a majority of the voters has stored it, and it has taken
+//! effect exactly once. The write is durable if the nodes have data directories. If the leader
+//! fails or a reply is lost, the library retries the write with the same idempotency key, so that
+//! the cluster can detect a duplicate. Reads are linearizable unless you select another level with
+//! [`Store::consistency`].
+//!
+//! A failed operation returns an [`Error`], whose [`ErrorKind`] indicates how to handle the
+//! failure. `docs/concepts/promises.md` describes the guarantees in detail.
 //!
 //! # Threads
 //!
-//! Each node has one thread with a tokio `current_thread` runtime, and a few more for disk work.
-//! Handles send messages to it. Futures of this crate do not need a runtime, and never block.
+//! Each node runs a tokio `current_thread` runtime on its own thread, and uses a few worker threads
+//! for disk I/O. Handles send their requests to the node's thread over a channel. The futures of
+//! this crate do not require a runtime and never block.
 //!
-//! # Without a thread
+//! # Running a node on your own executor
 //!
-//! The binary `quorate` runs a [`Server`] in an executor of its own. Your program can do the same:
-//! see there.
+//! To run a node on the current thread, as the `quorate` binary does, use [`Server`] instead of
+//! [`Builder`].
 
 pub mod address;
 mod audit;

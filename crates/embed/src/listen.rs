@@ -1,4 +1,5 @@
-//! Listeners: the protocols that a port accepts, and how connections are served.
+//! Accepts connections, detects the protocol of each connection, and passes the connection to the
+//! Redis, HTTP, etcd or peer server.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -24,28 +25,28 @@ use crate::member::Member;
 use crate::pacer::Pacer;
 use crate::places::{CROWDED_TIME, Capacity};
 
-/// A port and its protocols.
+/// The configuration of a listener: its address and the protocols that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// `host:port`; port 0 picks a free one.
+    /// The listen address, as `host:port`. Port 0 selects a free port.
     pub addr: String,
-    /// The protocols that it accepts.
+    /// The protocols that the listener accepts.
     pub protocols: Vec<Protocol>,
 }
 
 impl Listen {
-    /// Accepts Redis clients, HTTP clients and other members; the first bytes of a connection tell
-    /// which it is.
+    /// Configures a listener for Redis, etcd and HTTP clients and for other members. The node
+    /// detects the protocol from the first bytes of each connection.
     pub fn all(addr: impl Into<String>) -> Self {
         Self::only(addr, [Protocol::Resp, Protocol::Http, Protocol::Peer])
     }
 
-    /// Accepts only these protocols.
+    /// Configures a listener that accepts only `protocols`.
     pub fn only(addr: impl Into<String>, protocols: impl IntoIterator<Item = Protocol>) -> Self {
         Self { addr: addr.into(), protocols: protocols.into_iter().collect() }
     }
 
-    /// True when it accepts `protocol`.
+    /// Returns true if the listener accepts `protocol`.
     pub fn takes(&self, protocol: Protocol) -> bool {
         self.protocols.contains(&protocol)
     }

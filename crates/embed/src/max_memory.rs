@@ -1,6 +1,7 @@
-//! `CONFIG SET maxmemory`: changes this node's memory limit until it restarts. The smallest limit
-//! of all members that keep their data in memory counts, because each of them must be able to apply
-//! what another one accepts.
+//! Implements `CONFIG SET maxmemory`, which changes the memory limit of the running node.
+//!
+//! The cluster enforces the smallest limit among the members that use the memory engine, because
+//! every member must be able to apply each write that the leader accepts.
 
 use quorate_api::size;
 use quorate_node::Config;

@@ -1,6 +1,9 @@
-//! The member as the protocol servers see it. They start before the node has loaded its data, which
-//! may take minutes: supervisors and clients must be told that the node is starting. With shards,
-//! they get the router in place of the node, from the start or from the first split on.
+//! Implements the `Api` through which the Redis, HTTP and etcd servers access the node.
+//!
+//! These servers start before the node has loaded its data, which can take minutes, so that clients
+//! and process supervisors can see that the node is starting. After loading, requests go to the
+//! node. If the cluster is sharded, or as soon as its first split begins, requests go to the shard
+//! router instead.
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;

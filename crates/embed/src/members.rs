@@ -1,5 +1,5 @@
-//! Calls that change the cluster's members: adding, removing and replacing them, their votes, and
-//! the leader.
+//! Implements the methods of [`Store`] that add, remove, replace, promote and demote members,
+//! transfer leadership, and set the member policy.
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{MemberStatus, Wish};
@@ -25,16 +25,19 @@ fn votes(name: &str) -> Condition {
 }
 
 impl Store {
-    /// Adds the node called `name`, which waits for this, at `addr`: `host:port`, or the node's
-    /// name on a [`crate::Network`]. Returns when it has caught up and has a vote. A learner gets
-    /// none, and neither does a spare. There are at most seven voters.
+    /// Adds the node `name` to the cluster. The node must be running and waiting to be added.
+    /// `addr` is the node's `host:port`, or its name on a [`crate::Network`].
+    ///
+    /// Returns when the node has caught up and become a voter. The node joins without a vote if it
+    /// was started as a learner, if the member policy makes it a spare, or if the cluster already
+    /// has the maximum of seven voters.
     ///
     /// ```
     /// # quorate::blocking::run(async {
     /// # use quorate::{Builder, Network};
     /// # let network = Network::new();
     /// let n1 = Builder::new("n1").network(&network).bootstrap().start().await?;
-    /// // Neither `bootstrap` nor `join`: it waits.
+    /// // Without `bootstrap` or `join`, the node waits to be added.
     /// let n2 = Builder::new("n2").network(&network).start().await?;
     /// n1.store().add_member("n2", "n2").await?;
     /// n2.store().set("k", "v").await?;
@@ -42,8 +45,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unknown`] when it was or may have been added, but has no vote within
-    /// [`Store::timeout`]; or another [`Error`].
+    /// Returns [`Error::Unknown`] if the node may have been added but did not become a voter within
+    /// [`Store::timeout`]. See [`Error`] for other failures.
     pub async fn add_member(&self, name: &str, addr: &str) -> Result<(), Error> {
         let own = name.to_owned();
         let settled = move |status: &Status| {
@@ -54,8 +57,9 @@ impl Store {
         self.add(name, addr, Place::AsItWishes, Box::new(settled)).await
     }
 
-    /// As [`Store::add_member`], but as a learner: a replica for reads, without a vote until
-    /// [`Store::promote_member`]. For a voter, this is [`Error::Rejected`].
+    /// Adds the node `name` as a learner, which replicates the data and serves reads but does not
+    /// vote until you call [`Store::promote_member`]. The arguments are the same as for
+    /// [`Store::add_member`].
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -71,17 +75,19 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Rejected`] if the node is already a voter. See [`Error`] for other
+    /// failures.
     pub async fn add_learner(&self, name: &str, addr: &str) -> Result<(), Error> {
         let own = name.to_owned();
         let is_in = move |status: &Status| find(status, &own).is_some();
         self.add(name, addr, Place::Learner, Box::new(is_in)).await
     }
 
-    /// Replaces the voter `old` by the node `new` at `addr`, in one step, and returns when that is
-    /// done. The old one is removed for good. The new one may wait to be added, or may already be a
-    /// learner. If `old` has lost its data and does not run, an empty node may have its name and
-    /// its address.
+    /// Replaces the voter `old` with the node `new` at `addr` in a single step, and waits until the
+    /// replacement is complete. `old` is removed permanently.
+    ///
+    /// `new` must either be waiting to be added or already be a learner. If `old` has lost its data
+    /// and is not running, `new` may be an empty node with the same name and address.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -98,8 +104,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unknown`] when the new one was or may have been added, but has no vote within
-    /// [`Store::timeout`]; or another [`Error`].
+    /// Returns [`Error::Unknown`] if `new` may have been added but did not become a voter within
+    /// [`Store::timeout`]. See [`Error`] for other failures.
     pub async fn replace_member(&self, old: &str, new: &str, addr: &str) -> Result<(), Error> {
         let (leaves, comes) = (old.to_owned(), votes(new));
         // Under the same name, only the number tells the new member from the old one.
@@ -111,8 +117,9 @@ impl Store {
         self.add(new, addr, Place::Of(old.to_owned()), Box::new(done)).await
     }
 
-    /// Gives a learner a vote; returns when it has caught up and has the vote. If the policy has
-    /// no vote for it, it becomes a spare.
+    /// Promotes the learner `name`, and waits until it has caught up and become a voter. If the
+    /// member policy does not allow the learner to vote, the learner becomes a spare instead: a
+    /// non-voting member that can later replace a failed voter.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -126,14 +133,14 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::add_member`].
+    /// Returns [`Error::Unknown`] if the promotion may have been accepted but did not complete
+    /// within [`Store::timeout`]. See [`Error`] for other failures.
     pub async fn promote_member(&self, name: &str) -> Result<(), Error> {
         let request = AdminRequest::Promote { member: name.to_owned() };
         self.change(request, votes(name)).await
     }
 
-    /// Takes a voter's vote away; it stays as a learner. This is [`Error::Rejected`] if the other
-    /// voters would have no majority without it.
+    /// Demotes the voter `name` to a learner.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -147,7 +154,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Rejected`] if the remaining voters could not form a majority. See [`Error`]
+    /// for other failures.
     pub async fn demote_member(&self, name: &str) -> Result<(), Error> {
         let member = name.to_owned();
         let request =
@@ -156,8 +164,7 @@ impl Store {
         self.change(request, Box::new(learns)).await
     }
 
-    /// Removes a member, by name. It can never be added again with that name. This is
-    /// [`Error::Rejected`] if the other members would have no majority without it.
+    /// Permanently removes the member `name` from the cluster. The name cannot be used again.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -171,16 +178,19 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Rejected`] if the remaining voters could not form a majority. See [`Error`]
+    /// for other failures.
     pub async fn remove_member(&self, name: impl Into<String>) -> Result<(), Error> {
         let member = name.into();
         let request = AdminRequest::Leave { member, caution: Caution::KeepMajority };
         self.change(request, Box::new(|_| true)).await
     }
 
-    /// Transfers leadership to the member called `to`, or to the most suitable one. Returns when
-    /// that member has been elected. If another member wins the election, the transfer is retried
-    /// within [`Store::timeout`]. Like any leader, the new leader can lose a later election.
+    /// Transfers leadership to the member named `to`, or to the most suitable member if `to` is
+    /// `None`. Returns when that member has been elected.
+    ///
+    /// If another member wins the election, the transfer is retried within [`Store::timeout`]. Like
+    /// any leader, the new leader can lose a later election.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -195,14 +205,17 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<(), Error> {
         let request = AdminRequest::Transfer { to: to.map(str::to_owned) };
         self.change(request, Box::new(|_| true)).await
     }
 
-    /// Sets the policy by which the leader gives and moves votes, or removes it. Nodes that join
-    /// beyond its number of voters wait as spares, and take the votes of silent voters.
+    /// Sets the member policy, or removes the policy if `policy` is `None`.
+    ///
+    /// With a policy, the leader maintains the configured number of voters automatically.
+    /// Additional nodes join as non-voting spares, and a spare replaces a voter that stays
+    /// unreachable.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -212,7 +225,7 @@ impl Store {
     /// n1.store().set_member_policy(Some(MemberPolicy { voters: 3, ..Default::default() })).await?;
     /// let joining = |name| Builder::new(name).network(&network).join(["n1"]).start();
     /// let nodes = [joining("n2").await?, joining("n3").await?, joining("n4").await?];
-    /// // The leader assigns the votes in the background.
+    /// // The leader selects the voters in the background.
     /// n1.store().wait_until(|status| {
     ///     let voters = status.members.iter().filter(|it| it.voter).count();
     ///     voters == 3 && status.members.iter().any(|it| it.is_spare)
@@ -221,7 +234,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the policy is not possible; or another [`Error`].
+    /// Returns [`Error::Rejected`] if the policy is invalid. See [`Error`] for other failures.
     pub async fn set_member_policy(&self, policy: Option<MemberPolicy>) -> Result<(), Error> {
         self.change(AdminRequest::SetPolicy(policy), Box::new(|_| true)).await
     }

@@ -1,4 +1,5 @@
-//! A node inside of a program: its thread, and how it ends.
+//! Manages the lifecycle of an embedded node: starts the node's thread, waits for the node to join
+//! its cluster, and shuts the node down.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -32,10 +33,12 @@ enum Order {
     Die,
 }
 
-/// A running member, on a thread of its own; see [`crate::Builder`].
+/// A cluster member that runs on a dedicated thread in this process. Create one with
+/// [`crate::Builder`].
 ///
-/// Dropping it ends the member at once, like a crash: no acknowledged write is lost, but the others
-/// need time to notice. [`Node::shutdown`] ends it properly.
+/// Call [`Node::shutdown`] to stop the node gracefully. Dropping a `Node` stops it immediately,
+/// like a crash: acknowledged writes remain in the node's data directory, but the other members
+/// need time to detect the failure.
 #[derive(Debug)]
 pub struct Node {
     store: Store,
@@ -139,27 +142,31 @@ impl Node {
         Err(OpenError::NotJoined { waited: limit, reason })
     }
 
-    /// A handle on the store, for any thread.
+    /// Returns a handle for reading and writing keys through this node. The handle can be used on
+    /// any thread.
     pub fn store(&self) -> Store {
         self.store.clone()
     }
 
-    /// The node's name.
+    /// Returns the node's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The addresses at which it listens, with the real ports, in the order in which they were
-    /// requested. An address on a network inside of the process comes first.
+    /// Returns the node's listen addresses in the order in which they were configured, with port 0
+    /// replaced by the actual port. If the node uses an in-process network, its address on that
+    /// network comes first.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
     }
 
-    /// Ends the node properly: it transfers leadership and finishes what it has begun. When this
-    /// returns, its directory and its ports are free.
+    /// Shuts the node down gracefully. The node transfers leadership if it is the leader, and
+    /// completes the requests in progress. When this method returns, the data directory and the
+    /// ports have been released.
     ///
     /// # Errors
-    /// The reason why the node had already ended by itself.
+    /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
+    /// unexpectedly.
     pub async fn shutdown(mut self) -> Result<(), crate::Error> {
         self.orders.send_replace(Order::ShutDown);
         match self.thread.ended().await {

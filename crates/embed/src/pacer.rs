@@ -1,12 +1,13 @@
-//! Keeps thousands of client connections from delaying the links between members.
+//! Prevents thousands of client connections from delaying the traffic between members.
 //!
-//! The executor runs ready tasks in the order in which they were woken. When ten thousand clients
-//! disconnect at once, a heartbeat would wait behind all of them, for longer than an election
-//! timeout. So connections that find the executor's queue long move to a queue of their own, and
-//! return from it in small batches. Other tasks run between these.
+//! The executor runs ready tasks in the order in which they were woken. If ten thousand clients
+//! disconnect at once, a Raft heartbeat could wait behind their tasks for longer than an election
+//! timeout. Therefore, when the executor's run queue is long, the pacer parks connection tasks in a
+//! separate queue and wakes them in small batches. Other tasks run between the batches.
 //!
-//! The length of the executor's queue is not known. To measure it, a task is put at its end now and
-//! then, and the turns of connections are counted until that task runs.
+//! The executor does not expose the length of its run queue. To estimate the length, the pacer
+//! periodically spawns a probe task, and counts how many connection tasks are polled before the
+//! probe runs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

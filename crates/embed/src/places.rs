@@ -1,6 +1,8 @@
-//! Limits on connections. Each connection is an open file, whatever its protocol. The log, the
-//! engine, the links to other members and health checks must always get the files that they need:
-//! if a node can't open the next file of its log, it has to stop.
+//! Limits the number of connections so that the node does not run out of file descriptors.
+//!
+//! Every connection uses a descriptor, regardless of its protocol. This module reserves descriptors
+//! for the Raft log, the storage engine, connections between members and health checks. The reserve
+//! matters because a node must stop if it cannot open its next log segment.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

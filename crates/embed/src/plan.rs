@@ -1,4 +1,4 @@
-//! The checked settings that a builder hands to a node's thread.
+//! Defines the validated configuration that the builder passes to the thread of a new node.
 
 use std::time::Duration;
 

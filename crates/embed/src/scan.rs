@@ -1,4 +1,4 @@
-//! Goes through keys, page by page.
+//! Iterates over the keys that start with a prefix, fetching one page at a time with `SCAN`.
 
 use std::collections::VecDeque;
 
@@ -12,11 +12,11 @@ use crate::store::Store;
 /// How many index entries one page reads.
 const PAGE: &str = "1000";
 
-/// A search through the keys: see [`Store::scan`].
+/// A cursor over the keys that start with a prefix, created by [`Store::scan`].
 ///
-/// A key that exists all the time is found once; one that is created or deleted in the meantime may
-/// or may not be found. The search can continue on any node and after any failure, and keeps
-/// nothing in the node's memory.
+/// A key that exists throughout the scan is returned exactly once. A key that is created or deleted
+/// during the scan may or may not be returned. Nodes keep no state for a scan, so the cursor is
+/// valid on every node and after any failure.
 #[derive(Clone, Debug)]
 pub struct Scan {
     store: Store,
@@ -45,10 +45,12 @@ impl Scan {
         Self { store, pattern: beginning(prefix), cursor, page: VecDeque::new() }
     }
 
-    /// The next key, in no particular order; `None` after the last one.
+    /// Returns the next key, or `None` when the scan is complete. Keys are returned in no
+    /// particular order.
     ///
     /// # Errors
-    /// [`Error`]; the same call continues where this one has failed.
+    /// Returns an [`Error`] if the next page cannot be fetched. Call `next` again to resume at the
+    /// same position.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             if let Some(key) = self.page.pop_front() {
@@ -75,10 +77,11 @@ impl Scan {
         Ok(())
     }
 
-    /// All remaining keys at once; only for few keys.
+    /// Collects all remaining keys into a vector. Use [`Scan::next`] instead if many keys may
+    /// match.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn collect(mut self) -> Result<Vec<Bytes>, Error> {
         let mut keys = Vec::new();
         while let Some(key) = self.next().await? {

@@ -1,4 +1,5 @@
-//! One member with its listeners, from start to end.
+//! Defines [`Server`], which opens a node's listeners, starts the node and its protocol servers,
+//! and shuts them down.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -33,24 +34,28 @@ use crate::pacer::Pacer;
 use crate::places::Capacity;
 use crate::{busy_threshold, etcd, max_memory, warnings};
 
-/// A server's settings.
+/// The configuration of a [`Server`].
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// The member's settings. Empty addresses are replaced by those of the listeners.
+    /// The node's configuration. If its client or peer address is empty, the server uses the
+    /// address of the corresponding listener.
     pub node: Config,
-    /// Where it listens. Without listeners it can be reached only through [`Server::handle`].
+    /// The listeners to open. A server without listeners is accessible only within the process, for
+    /// example through [`Server::handle`].
     pub listeners: Vec<Listen>,
-    /// The password for clients; `None`: they need none. After ACL SETUSER has changed the user
-    /// `default`, the passwords of this user are valid instead.
+    /// The client password, or `None` to require no password. Once `ACL SETUSER` has modified the
+    /// user `default`, that user's passwords override this setting.
     pub password: Option<String>,
-    /// The most connections of Redis clients.
+    /// The maximum number of concurrent Redis client connections.
     pub connections_max: usize,
-    /// Names that HTTP clients may use for this node, besides addresses and `localhost`.
+    /// Host names that HTTP clients may use for this node, in addition to IP addresses, `localhost`
+    /// and the node's advertised addresses.
     pub http_hosts: Vec<String>,
 }
 
 impl ServerConfig {
-    /// A node with this name, with default settings and without listeners.
+    /// Returns the default configuration for a node named `id` that stores its data in `data_dir`.
+    /// The configuration has no listeners.
     pub fn new(id: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         Self {
             node: Config::new(id, data_dir),
@@ -62,18 +67,18 @@ impl ServerConfig {
     }
 }
 
-/// Why a server can't start.
+/// The error returned when a [`Server`] fails to start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// A port can't be opened.
+    /// The server cannot listen on one of its addresses.
     #[error("can't listen on {addr}: {source}; {}", way_out(.addr, .source))]
     Listen {
-        /// The address.
+        /// The address that could not be bound.
         addr: String,
-        /// The system's error.
+        /// The error from the operating system.
         source: io::Error,
     },
-    /// The member can't start.
+    /// The node failed to start, for example because its data directory is in use.
     #[error(transparent)]
     Node(#[from] StartError),
 }
@@ -100,17 +105,19 @@ fn way_out(addr: &str, why: &io::Error) -> &'static str {
     }
 }
 
-/// How a server ended.
+/// The reason why [`Server::run`] returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// As requested: it has transferred leadership and finished what it had begun.
+    /// The server shut down gracefully on request, after transferring leadership and completing the
+    /// requests in progress.
     ShutDown,
-    /// The member had to stop for good; the text gives the reason.
+    /// The node stopped without a shutdown request, and cannot continue. Contains the reason.
     Stopped(String),
 }
 
-/// A member with its listeners, on the thread that starts it, in any executor that its [`Env`]
-/// supports. Programs without an executor can use [`crate::Builder`].
+/// A node and its listeners, running on the current thread in any executor that the node's [`Env`]
+/// supports. To run a node on a dedicated thread without providing an executor, use
+/// [`crate::Builder`].
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -226,21 +233,23 @@ fn find_addrs(node: &mut Config, bound: &[Bound]) {
 }
 
 impl Server {
-    /// Opens the ports, loads the data directory and begins to serve; [`Server::run`] must be
-    /// polled from now on. The ports come first: if one is in use, the directory is not changed.
-    /// Blocks until all data are loaded.
+    /// Opens the listeners, loads the data directory and starts serving. Blocks until all data is
+    /// loaded. The caller must then poll [`Server::run`].
+    ///
+    /// The listeners are opened first, so the data directory is not modified if a port is in use.
     ///
     /// # Errors
-    /// [`ServeError`].
+    /// Returns a [`ServeError`] if a listener cannot be opened or the node fails to start.
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
         let (node, server) = Self::listen(env, config, Audit::default(), World::Real)?;
         Ok(server(Node::start(env, node)?))
     }
 
-    /// As [`Server::start`], with a node that `start` makes: the simulator observes its nodes.
+    /// Starts a server like [`Server::start`], but calls `start` to create the node. The simulator
+    /// uses this function to observe its nodes.
     ///
     /// # Errors
-    /// [`ServeError`].
+    /// Fails for the same reasons as [`Server::start`].
     #[doc(hidden)]
     pub fn start_with(
         env: &Env,
@@ -251,19 +260,20 @@ impl Server {
         Ok(server(start(node)?))
     }
 
-    /// As [`Server::start`], but the calling thread stays free for other tasks. Clients that
-    /// connect while the data are being loaded are told so.
+    /// Starts a server like [`Server::start`], but without blocking the calling thread. While the
+    /// data is loading, clients receive an error that says so.
     ///
     /// # Errors
-    /// [`ServeError`].
+    /// Fails for the same reasons as [`Server::start`].
     pub async fn start_async(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
         Self::start_audited(env, config, Audit::default()).await
     }
 
-    /// As [`Server::start_async`], with the audit log from [`crate::AuditLog::open`].
+    /// Starts a server like [`Server::start_async`], and enables the audit log. Create `audit` with
+    /// [`crate::AuditLog::open`].
     ///
     /// # Errors
-    /// [`ServeError`].
+    /// Fails for the same reasons as [`Server::start`].
     pub async fn start_audited(
         env: &Env,
         config: ServerConfig,
@@ -352,36 +362,37 @@ impl Server {
         Ok((node, server))
     }
 
-    /// The addresses at which it listens, with the real ports, in the order of the configuration.
-    /// The one for metrics comes last.
+    /// Returns the listen addresses in the order in which they were configured, with port 0
+    /// replaced by the actual port. The metrics listener, if there is one, comes last.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
     }
 
-    /// A handle for other threads.
+    /// Returns a handle through which other threads can send requests to the node.
     pub fn handle(&self) -> Handle {
         self.handle.clone()
     }
 
-    /// The member itself, which the demo traces.
+    /// Returns the underlying node. `quorate demo` uses it to trace the node's activity.
     #[doc(hidden)]
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// The front-ends, whose settings the binary keeps.
+    /// Returns the Redis and HTTP servers, so that the binary can manage their settings.
     #[doc(hidden)]
     pub fn front_ends(&self) -> (Rc<quorate_resp::Server>, Arc<quorate_http::Server>) {
         (Rc::clone(&self.resp), Arc::clone(&self.http.server))
     }
 
-    /// Opens sessions on this thread.
+    /// Returns the node's [`Api`], for opening sessions on the server's own thread.
     pub fn api(&self) -> Rc<dyn Api> {
         Rc::new(self.member.clone())
     }
 
-    /// Runs until `shutdown` resolves or the member has to stop. On shutdown, it transfers
-    /// leadership and finishes what it has begun.
+    /// Runs the node until the `shutdown` future completes or the node is forced to stop. On
+    /// shutdown, the node transfers leadership and completes the requests in progress before this
+    /// method returns.
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
         let of_shards = async {
             let machine = self.member.with_shards().await;

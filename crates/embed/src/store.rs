@@ -1,4 +1,5 @@
-//! The handle, through which a program uses the store.
+//! Defines [`Store`], the handle through which an application sends requests to its embedded node,
+//! and the options of that handle.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,16 +44,17 @@ struct Options {
     key: Option<Bytes>,
 }
 
-/// A handle for any thread and any async runtime; cheap to clone.
+/// A handle for reading and writing keys and for administering the cluster. The handle is cheap to
+/// clone, and works on any thread and with any async runtime.
 ///
-/// A call returns when it is done: a write when a majority has it on disk (or in memory, if nodes
-/// have no directory), a read when its answer is current. If a problem will pass (a new leader is
-/// being elected, a queue is full), the call waits and tries again until [`Store::timeout`] is
-/// over. It takes effect only once, because every write has a name that the cluster remembers.
+/// A write returns once a majority of the voters has stored it on disk, or in memory if the nodes
+/// have no data directory. Reads are linearizable by default. After a transient failure, such as a
+/// leader election or a full queue, the handle retries the operation until [`Store::timeout`]
+/// expires. A retried write takes effect only once, because it carries an idempotency key.
 ///
-/// Handles with other options are clones: `store.timeout(t).get(k)` does not change `store`.
-/// Dropping a future gives up its answer, but a request that was already sent may still take
-/// effect.
+/// Methods that set an option return a new handle, so `store.timeout(t).get(k)` does not modify
+/// `store`. Dropping an operation's future discards the reply, but a request that has already been
+/// sent may still take effect.
 #[derive(Clone, Debug)]
 pub struct Store {
     link: Arc<NodeLink>,
@@ -73,8 +75,8 @@ impl Store {
         Self { link: Arc::new(link), options }
     }
 
-    /// Sets the consistency of reads. The default is the one in the node's settings, which is
-    /// [`Consistency::Linearizable`] unless changed.
+    /// Returns a handle whose reads use the given consistency level. By default, a handle uses the
+    /// node's level, which is [`Consistency::Linearizable`] unless configured otherwise.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -84,7 +86,7 @@ impl Store {
     /// use quorate::Consistency;
     ///
     /// store.set("k", "v").await?;
-    /// // What this node has, or an error when it has heard of no leader for longer.
+    /// // Read local data, but fail if the node has not heard from a leader for 60 seconds.
     /// let recent = Consistency::Stale { max_staleness: Some(Duration::from_secs(60)) };
     /// assert_eq!(store.consistency(recent).get("k").await?.as_deref(), Some(&b"v"[..]));
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -94,23 +96,28 @@ impl Store {
         self.with(|options| options.consistency = consistency)
     }
 
-    /// Sets how long calls try: 10 seconds by default, 5 minutes at most.
+    /// Returns a handle whose operations time out after `timeout`, including retries. The default
+    /// is 10 seconds, and the value is capped at 5 minutes.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         self.with(|options| options.timeout = timeout.min(TIMEOUT_MAX))
     }
 
-    /// Uses another logical database, 0 to 15.
+    /// Returns a handle that uses the logical database `db`, which must be between 0 and 15. The
+    /// default is 0.
     #[must_use]
     pub fn database(&self, db: u8) -> Self {
         self.with(|options| options.db = db)
     }
 
-    /// Names *one* write. If the same write is sent again with the same name within a quarter of an
-    /// hour, from any process, it gets the answer of the first one.
+    /// Returns a handle that sends its write with the idempotency key `key` (1 to 255 bytes). Use
+    /// each key for only *one* write. If any process repeats that write with the same key, the
+    /// cluster returns the original reply instead of executing the write again. The cluster
+    /// remembers a key for up to 15 minutes.
     ///
-    /// Calls name their writes by themselves. This method is for a program that may crash after a
-    /// write, before it has noted that the write was done.
+    /// The library generates idempotency keys automatically for its own retries. Choose the key
+    /// yourself if your application could crash before recording that a write succeeded, and would
+    /// repeat the write after restarting.
     #[must_use]
     pub fn idempotency_key(&self, key: impl Into<Bytes>) -> Self {
         let key = key.into();
@@ -127,8 +134,11 @@ impl Store {
         clone
     }
 
-    /// Executes a command by its name, as a Redis client would send it. Commands about a connection
-    /// or a server (PING, MULTI, CONFIG ...) are [`Error::Invalid`], because there is neither.
+    /// Executes a Redis command. `parts` contains the command name followed by the arguments.
+    ///
+    /// A blocking command such as `BLPOP` waits for its own timeout, even beyond
+    /// [`Store::timeout`], and does not get an automatic idempotency key. If you set
+    /// [`Store::idempotency_key`], the command returns without blocking.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -142,7 +152,10 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Rejected`] if the command produces an error reply. Returns
+    /// [`Error::Invalid`] for an unknown command, a wrong number of arguments, or a connection or
+    /// server command such as `PING`, `MULTI` or `CONFIG`, because a handle is not a Redis
+    /// connection. See [`Error`] for other failures.
     pub async fn command<I>(&self, parts: I) -> Result<Reply, Error>
     where
         I: IntoIterator<Item: AsRef<[u8]>>,
@@ -251,7 +264,7 @@ impl Store {
         Error::stopped(self.link.ending.reason())
     }
 
-    /// The status of this node and its group, as this node sees it.
+    /// Returns this node's status, including its local view of the Raft group.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -264,26 +277,27 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Stopped`].
+    /// Returns [`Error::Stopped`] if the node has stopped.
     pub async fn status(&self) -> Result<Status, Error> {
         let answer = self.ask(|answer| Request::Await(Box::new(|_| true), Duration::ZERO, answer));
         answer.await.map(|status| status.unwrap_or_else(|status| status)).map_err(not_changed)
     }
 
-    /// Waits until this node's status meets the condition, at most for [`Store::timeout`].
+    /// Waits until this node's status satisfies `condition`, and returns that status.
     ///
     /// ```
     /// # quorate::blocking::run(async {
     /// # let node = quorate::Builder::new("n1").start().await?;
     /// # let store = node.store();
-    /// // Alone it leads as soon as it is up; in a cluster this waits for an election.
+    /// // Wait until a leader has been elected. A single node elects itself immediately.
     /// let status = store.wait_until(|status| status.leader != 0).await?;
     /// assert!(status.members.iter().any(|member| member.leader));
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotApplied`] when the condition is not met in time, or [`Error::Stopped`].
+    /// Returns [`Error::NotApplied`] if the condition is not satisfied within [`Store::timeout`],
+    /// and [`Error::Stopped`] if the node has stopped.
     pub async fn wait_until(
         &self,
         condition: impl Fn(&Status) -> bool + Send + 'static,

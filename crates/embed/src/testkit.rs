@@ -1,10 +1,10 @@
-//! For your own tests: a cluster inside of the process, whose nodes can be killed, cut off and
-//! restarted.
+//! Provides an in-process cluster for testing your application. A test can kill, partition and
+//! restart the nodes.
 //!
-//! It has real consensus, a real log and real snapshots, with one thread per node. Only the network
-//! and the disks are in memory, so a test needs no ports, no files and no cleaning up. Elections
-//! are faster than on real machines. Runs can't be repeated exactly; for that there is the
-//! simulator, `crates/sim`.
+//! Each node runs the production code for Raft, the log and snapshots on its own thread. Only the
+//! network and the disks are replaced by in-memory implementations, so a test needs no ports, files
+//! or cleanup. Election timeouts are shorter than in production. Runs are not deterministic; the
+//! simulator in `crates/sim` provides reproducible runs.
 //!
 //! ```
 //! # quorate::blocking::run(async {
@@ -50,7 +50,7 @@ struct Place {
     node: Option<Node>,
 }
 
-/// A cluster of nodes called `n1`, `n2`, ...
+/// An in-process test cluster whose nodes are named `n1`, `n2` and so on.
 pub struct Cluster {
     network: Network,
     places: BTreeMap<String, Place>,
@@ -64,18 +64,20 @@ impl std::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Starts `nodes` nodes, and returns when all are voting members.
+    /// Starts a cluster with the given number of nodes, and waits until all of them have joined. By
+    /// default, the first seven nodes become voters.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns an [`OpenError`] if a node fails to start or to join.
     pub async fn start(nodes: usize) -> Result<Self, OpenError> {
         Self::start_with(nodes, |builder| builder).await
     }
 
-    /// As [`Cluster::start`], with other settings for the nodes.
+    /// Starts a cluster like [`Cluster::start`], and applies `change` to a node's [`Builder`] each
+    /// time the node starts.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns an [`OpenError`] if a node fails to start or to join.
     pub async fn start_with(
         nodes: usize,
         change: impl Fn(Builder) -> Builder + Send + Sync + 'static,
@@ -88,11 +90,11 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds one more node. Returns its name when it is a voting member, or a learner if there are
-    /// already seven voters.
+    /// Adds a node, waits until it has joined, and returns its name. The node becomes a voter, or a
+    /// learner if the cluster already has seven voters.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns an [`OpenError`] if a node fails to start or to join.
     pub async fn grow(&mut self) -> Result<String, OpenError> {
         let name = format!("n{}", self.places.len() + 1);
         let place = Place { disk: MemoryDisk::new(), node: None };
@@ -101,14 +103,14 @@ impl Cluster {
         Ok(name)
     }
 
-    /// Restarts a node that was killed or shut down. When this returns it is running, but may still
-    /// have to catch up.
+    /// Restarts the node `name` with its existing data, killing the node first if it is still
+    /// running. When this method returns, the node is running but may not have caught up.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns an [`OpenError`] if a node fails to start or to join.
     ///
     /// # Panics
-    /// There is no such node.
+    /// Panics if the node does not exist.
     pub async fn restart(&mut self, name: &str) -> Result<(), OpenError> {
         self.kill(name);
         let node = self.builder(name).start().await?;
@@ -116,60 +118,65 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node at once, like `kill -9`. Its data stays for [`Cluster::restart`].
+    /// Stops the node `name` immediately, like `kill -9`. The node's data is kept for
+    /// [`Cluster::restart`].
     ///
     /// # Panics
-    /// There is no such node.
+    /// Panics if the node does not exist.
     pub fn kill(&mut self, name: &str) {
         drop(self.place(name).node.take());
     }
 
-    /// Shuts down a node properly.
+    /// Shuts the node `name` down gracefully.
     ///
     /// # Errors
-    /// The reason why it had already ended by itself.
+    /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
+    /// unexpectedly.
     ///
     /// # Panics
-    /// There is no such node, or it is down.
+    /// Panics if the node does not exist or is down.
     pub async fn shut_down(&mut self, name: &str) -> Result<(), Error> {
         let node = self.place(name).node.take();
         node.unwrap_or_else(|| panic!("{name} is down")).shutdown().await
     }
 
-    /// Cuts these nodes off from all others; they can still reach each other. Earlier cuts stay.
+    /// Partitions the nodes in `names` from all other nodes. Nodes on the same side can still reach
+    /// each other. Earlier partitions remain in effect.
     pub fn partition(&self, names: &[&str]) {
         let others: Vec<&str> = self.names().filter(|name| !names.contains(name)).collect();
         self.network.cut(names, &others);
     }
 
-    /// Ends all cuts.
+    /// Removes all network partitions.
     pub fn heal(&self) {
         self.network.heal();
     }
 
-    /// The network, for other kinds of cuts.
+    /// Returns the in-process network, for injecting other faults such as one-way partitions.
     pub fn network(&self) -> &Network {
         &self.network
     }
 
-    /// All nodes, including those that are down.
+    /// Returns the names of all nodes, including nodes that are down.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.places.keys().map(String::as_str)
     }
 
-    /// A handle of this node.
+    /// Returns a handle that sends requests through the node `name`.
     ///
     /// # Panics
-    /// There is no such node, or it is down.
+    /// Panics if the node does not exist or is down.
     pub fn store(&self, name: &str) -> Store {
         let node = self.places.get(name).and_then(|place| place.node.as_ref());
         node.unwrap_or_else(|| panic!("node {name} is down or does not exist")).store()
     }
 
-    /// The node that leads and can reach a majority; waits until there is one.
+    /// Waits until the cluster has a leader that can reach a majority, and returns the leader's
+    /// name.
     ///
     /// # Errors
-    /// [`Error::NotApplied`]: there was none for half a minute.
+    /// Returns [`Error::NotApplied`] if no node is running, or if no such leader is found within 30
+    /// seconds.
     pub async fn leader(&self) -> Result<String, Error> {
         #[expect(clippy::disallowed_methods, reason = "the deadline of a test, not of a node")]
         let started = Instant::now();
@@ -201,10 +208,12 @@ impl Cluster {
         Err(last)
     }
 
-    /// Waits until every running node has applied everything that is committed now.
+    /// Waits until every running node has applied all log entries that were committed before this
+    /// call.
     ///
     /// # Errors
-    /// [`Error::NotApplied`]: one has not, within half a minute.
+    /// Returns [`Error::NotApplied`] if there is no leader, or if a node does not catch up within
+    /// 30 seconds.
     pub async fn caught_up(&self) -> Result<(), Error> {
         let leader = self.leader().await?;
         let commit = self.store(&leader).status().await?.commit;

@@ -1,4 +1,5 @@
-//! The library as its users see it: real nodes on threads of their own, inside of this process.
+//! Tests the library's API against real nodes, each of which runs on its own thread in the test
+//! process.
 
 mod calls;
 mod changes;

@@ -1,4 +1,4 @@
-//! Several commands that take effect together.
+//! Implements the library's transactions, which correspond to Redis `MULTI`, `EXEC` and `WATCH`.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::error::Error;
 use crate::kv::{Revision, odd, ttl_ms};
 use crate::store::Store;
 
-/// Commands that take effect together if all requirements are met, or not at all.
+/// A list of commands that execute atomically if all of the transaction's conditions hold. If any
+/// condition fails, no command executes. Pass the transaction to [`Store::transaction`].
 ///
 /// ```
 /// # quorate::blocking::run(async {
@@ -24,7 +25,7 @@ use crate::store::Store;
 ///     .increment("alice", -30)
 ///     .increment("bob", 30);
 /// assert!(store.transaction(transfer.clone()).await?.is_some());
-/// // Now alice is another one than was required.
+/// // The transfer changed the revision of "alice", so the condition now fails.
 /// assert!(store.transaction(transfer).await?.is_none());
 /// assert_eq!(store.get("bob").await?.as_deref(), Some(&b"30"[..]));
 /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
@@ -42,7 +43,8 @@ enum Requirement {
     Watched(Watched),
 }
 
-/// The state of some keys at the time of [`Store::watch`].
+/// The revisions that a set of keys had when [`Store::watch`] was called. Pass this value to
+/// [`Transaction::require_unchanged`].
 #[derive(Clone, Debug)]
 pub struct Watched {
     db: u8,
@@ -54,25 +56,25 @@ pub struct Watched {
 const WHENEVER: u64 = u64::MAX;
 
 impl Transaction {
-    /// An empty transaction.
+    /// Creates a transaction without commands or conditions.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Executed only if the write with this revision was the key's last change.
+    /// Adds the condition that the current revision of `key` is `revision`.
     #[must_use]
     pub fn require(self, key: impl AsRef<[u8]>, revision: Revision) -> Self {
         self.requiring(key.as_ref(), revision.0, revision.0)
     }
 
-    /// Executed only if the key does not exist.
+    /// Adds the condition that `key` does not exist.
     #[must_use]
     pub fn require_absent(self, key: impl AsRef<[u8]>) -> Self {
         self.requiring(key.as_ref(), 0, WHENEVER)
     }
 
-    /// Executed only if none of these keys has changed since they were watched. A change counts
-    /// even if the old value was restored.
+    /// Adds the condition that none of the `watched` keys has been modified since the call to
+    /// [`Store::watch`]. A key counts as modified even if its old value was later restored.
     #[must_use]
     pub fn require_unchanged(mut self, watched: &Watched) -> Self {
         self.watches.push(Requirement::Watched(watched.clone()));
@@ -85,25 +87,26 @@ impl Transaction {
         self
     }
 
-    /// Sets a key.
+    /// Queues a `SET` command that sets `key` to `value`.
     #[must_use]
     pub fn set(self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.push([b"SET", key.as_ref(), value.as_ref()])
     }
 
-    /// Deletes a key.
+    /// Queues a `DEL` command that deletes `key`.
     #[must_use]
     pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
         self.push([b"DEL", key.as_ref()])
     }
 
-    /// Adds to the number in a key.
+    /// Queues an `INCRBY` command that adds `by` to the integer stored at `key`.
     #[must_use]
     pub fn increment(self, key: impl AsRef<[u8]>, by: i64) -> Self {
         self.push([b"INCRBY", key.as_ref(), by.to_string().as_bytes()])
     }
 
-    /// Makes a key expire after `ttl`.
+    /// Queues a `PEXPIRE` command that sets the time to live of `key`. `ttl` must be at least one
+    /// millisecond.
     #[must_use]
     pub fn expire(mut self, key: impl AsRef<[u8]>, ttl: Duration) -> Self {
         match ttl_ms(ttl) {
@@ -115,7 +118,8 @@ impl Transaction {
         }
     }
 
-    /// Any command on keys, as a Redis client would send it.
+    /// Queues any Redis command that reads or writes keys. `parts` contains the command name
+    /// followed by the arguments.
     #[must_use]
     pub fn command<I>(mut self, parts: I) -> Self
     where
@@ -159,12 +163,14 @@ impl Transaction {
 }
 
 impl Store {
-    /// Executes the transaction. `None` when a requirement was not met and nothing was done;
-    /// otherwise one reply per command. As in Redis, a command that fails ([`Reply::Error`]) does
-    /// not undo the others.
+    /// Executes `transaction` and returns one reply per command. If a condition fails, no command
+    /// executes and the result is `None`.
+    ///
+    /// As in Redis, there is no rollback: a failing command produces a [`Reply::Error`], and the
+    /// other commands still take effect.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn transaction(&self, transaction: Transaction) -> Result<Option<Vec<Reply>>, Error> {
         let watches = transaction.watches(self.db())?;
         if let Some(error) = transaction.error {
@@ -188,7 +194,9 @@ impl Store {
         }
     }
 
-    /// Notes the present state of keys for a later transaction, whether they exist or not.
+    /// Records the current revisions of `keys`, like Redis `WATCH`. Pass the result to
+    /// [`Transaction::require_unchanged`] to abort a transaction if any of the keys has changed.
+    /// The keys do not have to exist.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -198,12 +206,12 @@ impl Store {
     /// let watched = store.watch(["stock", "reserved"]).await?;
     /// store.set("reserved", "1").await?;
     /// let sell = Transaction::new().require_unchanged(&watched).increment("stock", -1);
-    /// assert!(store.transaction(sell).await?.is_none(), "somebody was quicker");
+    /// assert!(store.transaction(sell).await?.is_none(), "a watched key has changed");
     /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Invalid`] if `keys` is empty. See [`Error`] for other failures.
     pub async fn watch<I>(&self, keys: I) -> Result<Watched, Error>
     where
         I: IntoIterator<Item: AsRef<[u8]>>,

@@ -1,5 +1,8 @@
-//! The versioned keys, which etcd's clients see too: ranges at a revision, transactions, watches,
-//! leases, locks and elections.
+//! Provides access to the versioned keys: the key space that etcd clients use, which is separate
+//! from the Redis keys and retains a history of revisions.
+//!
+//! The API supports range reads at a past revision, transactions, watches, leases, locks and leader
+//! elections.
 //!
 //! ```
 //! # quorate::blocking::run(async {
@@ -9,7 +12,7 @@
 //! let keys = node.versioned();
 //! keys.put("config/colour", "red").await?;
 //!
-//! // A list, and every change after it.
+//! // List the keys, and then watch for all later changes.
 //! let list = keys.list("config/").await?;
 //! let request = WatchRequest::new(KeyRange::prefix("config/")).starting_at(list.revision + 1);
 //! let mut watch = keys.watch(request).await?;
@@ -45,24 +48,26 @@ pub use self::watch::{Batch, Watch};
 use crate::errand;
 use crate::{Error, Node, Store};
 
-/// A handle on the versioned keys, for any thread; cheap to clone.
+/// A handle for the versioned (etcd) key space. The handle is cheap to clone and works on any
+/// thread.
 ///
-/// It has the options of the [`Store`] that it was made from, and the same promises: a write takes
-/// effect exactly once. [`Error::refusal`] tells why a request was rejected.
+/// The handle inherits the options and guarantees of the [`Store`] that created it, including
+/// exactly-once writes. If a request is rejected, [`Error::refusal`] returns the reason.
 #[derive(Clone, Debug)]
 pub struct Versioned {
     store: Store,
 }
 
 impl Store {
-    /// The versioned keys, with this handle's options. They are in no database.
+    /// Returns a handle for the versioned (etcd) key space that inherits this handle's options. The
+    /// database option is ignored, because versioned keys do not belong to a logical database.
     pub fn versioned(&self) -> Versioned {
         Versioned { store: self.database(0) }
     }
 }
 
 impl Node {
-    /// The versioned keys.
+    /// Returns a handle for the versioned (etcd) key space, with default options.
     pub fn versioned(&self) -> Versioned {
         self.store().versioned()
     }
@@ -73,7 +78,8 @@ fn owned(bytes: impl AsRef<[u8]>) -> Bytes {
 }
 
 impl Versioned {
-    /// Executes any request: a [`RangeRequest`], a [`Put`], a [`Txn`], a [`Compact`] and so on.
+    /// Executes a request, such as a [`RangeRequest`], [`Put`], [`Txn`] or [`Compact`], and returns
+    /// the corresponding response.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -93,40 +99,40 @@ impl Versioned {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn execute<R: Request>(&self, request: &R) -> Result<R::Response, Error> {
         Ok(R::parse(self.store.send(request.call()).await?)?)
     }
 
-    /// A key with its value and revisions.
+    /// Returns the value and revisions of `key`, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         Ok(self.execute(&RangeRequest::new(KeyRange::key(owned(key)))).await?.kvs.pop())
     }
 
-    /// All keys that begin with `prefix`, in byte order, and the revision of that state. For pages,
-    /// execute a [`RangeRequest`].
+    /// Returns all keys that start with `prefix`, in byte order, and the revision at which they
+    /// were read. To paginate, pass a [`RangeRequest`] to [`Versioned::execute`].
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<RangeResponse, Error> {
         self.execute(&RangeRequest::new(KeyRange::prefix(owned(prefix)))).await
     }
 
-    /// Writes a key without a lease. Returns the revision of the write.
+    /// Sets `key` to `value`, without a lease. Returns the revision of the write.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
         Ok(self.execute(&Put::new(owned(key), owned(value))).await?.revision)
     }
 
-    /// Deletes a key; false if there was none.
+    /// Deletes `key`. Returns true if the key existed.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let request = DeleteRange { range: KeyRange::key(owned(key)), prev_kv: false };
         Ok(self.execute(&request).await?.deleted > 0)
@@ -151,7 +157,8 @@ impl Versioned {
 }
 
 impl Error {
-    /// Why a request about versioned keys was rejected; `None` for other kinds of errors.
+    /// Returns the reason why a request on versioned keys was rejected, or `None` if this error is
+    /// not an [`Error::Rejected`].
     pub fn refusal(&self) -> Option<Refusal> {
         match self {
             Self::Rejected(error) => Some(error.clone().into()),

@@ -1,5 +1,5 @@
-//! Warns in the log of what would lock clients out: a certificate that expires, and a password that
-//! has no effect.
+//! Logs warnings about two problems that can lock clients out: a TLS certificate that has expired
+//! or expires soon, and a configured password that `ACL SETUSER` has overridden.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

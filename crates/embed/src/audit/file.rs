@@ -1,6 +1,8 @@
-//! The file of the audit log, and its rotation. All calls block.
+//! Appends to the audit log file and rotates the file when it is full. All functions perform
+//! blocking I/O.
 //!
-//! Other programs may rename, remove or empty the file at any time, without a signal.
+//! External programs may rename, delete or truncate the file at any time without signalling the
+//! node.
 
 #![expect(
     clippy::disallowed_methods,

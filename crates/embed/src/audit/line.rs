@@ -1,4 +1,5 @@
-//! A record as one line of JSON. `docs/reference/audit-log.md` describes the fields.
+//! Serializes an audit record as one line of JSON. `docs/reference/audit-log.md` describes the
+//! fields.
 
 use quorate_api::audit::{Outcome, Record, printable};
 use quorate_api::limits::USER_NAME_BYTES_MAX;

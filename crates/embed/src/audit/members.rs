@@ -1,5 +1,7 @@
-//! Records changes of members and flushes when the node applies them. Many have no request on this
-//! node behind them: a node that knows the cluster secret joins by itself.
+//! Records membership changes and database flushes in the audit log when this node applies them.
+//!
+//! Logging only this node's client requests would miss many of these events. For example, a new
+//! node that knows the cluster secret joins without any client request.
 
 use std::sync::Arc;
 use std::time::Duration;

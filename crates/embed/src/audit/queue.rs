@@ -1,6 +1,8 @@
-//! The lines that wait for the file, and which of them are dropped when there are too many.
+//! Buffers audit log lines until they are written to the file, and decides which lines to drop when
+//! the queue fills up.
 //!
-//! Less important lines stop at a lower level, so they can't take the place of important ones.
+//! Low-priority lines are dropped at a smaller queue size, which reserves space for high-priority
+//! lines.
 
 use std::time::Duration;
 

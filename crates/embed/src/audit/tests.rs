@@ -1,4 +1,5 @@
-//! The audit log with real files, and without a node.
+//! Tests the audit log's queue, file rotation and handling of I/O errors. The tests use real files
+//! but do not start a node.
 
 #![expect(clippy::disallowed_methods, reason = "the tests act as the operator")]
 

@@ -1,4 +1,4 @@
-//! Every typed call does what its documentation says.
+//! Tests that the key-value, scan and transaction methods of `Store` behave as documented.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,5 +1,5 @@
-//! How a request about members is repeated if it was not applied at first. The node here gives
-//! prepared answers.
+//! Tests when the library retries a membership change, using a fake node that returns scripted
+//! replies.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

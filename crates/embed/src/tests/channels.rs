@@ -1,4 +1,4 @@
-//! Messages between handles on different nodes.
+//! Tests pub/sub delivery between nodes, and the ways in which a subscription can end.
 
 use super::{alone, run, stable_leader};
 use crate::testkit::Cluster;

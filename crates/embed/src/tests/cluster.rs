@@ -1,4 +1,5 @@
-//! Clusters inside of the process survive faults.
+//! Tests that in-process clusters tolerate network partitions, crashes and the shutdown of the
+//! leader.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Errors have the right kind, and tell the truth.
+//! Tests that failed operations and failed node starts return the correct error kind and an
+//! accurate message.
 
 use std::time::Duration;
 

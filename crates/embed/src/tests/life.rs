@@ -1,4 +1,5 @@
-//! A node's life: on disk, in memory, behind a port, across runtimes.
+//! Tests starting, stopping and restarting embedded nodes with different storage, listeners and
+//! async runtimes.
 
 use std::io::{Read as _, Write as _};
 

@@ -1,4 +1,4 @@
-//! Members are added, replaced and removed, and get and lose votes.
+//! Tests adding, replacing, removing, promoting and demoting members through the library.
 
 use std::time::{Duration, Instant};
 

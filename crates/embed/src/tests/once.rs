@@ -1,4 +1,5 @@
-//! A write takes effect exactly once, whatever goes wrong on its way.
+//! Tests that idempotency keys make a write take effect exactly once despite retries and leader
+//! failures.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,4 @@
-//! Versioned keys, leases, watches, locks and elections.
+//! Tests the library's API for versioned keys, including leases, watches, locks and elections.
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -1,4 +1,5 @@
-//! A lease that a task on the node's thread keeps alive.
+//! Implements [`Lease`], an etcd-style lease that a background task on the node's thread renews
+//! automatically.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ const RETRY: Duration = Duration::from_millis(100);
 /// often.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// A lease that renews itself: see [`Versioned::lease`]. Dropping the last clone revokes it.
+/// A lease that is renewed automatically, created by [`Versioned::lease`]. Dropping the last clone
+/// revokes the lease and deletes the keys attached to it.
 #[derive(Clone)]
 pub struct Lease {
     keys: Versioned,
@@ -35,8 +37,9 @@ impl fmt::Debug for Lease {
 }
 
 impl Versioned {
-    /// Grants a lease, and renews it three times per `ttl`, which is rounded up to whole seconds.
-    /// If this program or its node dies, the lease's keys are deleted after that time.
+    /// Creates a lease, and renews it in the background three times per `ttl`. The TTL is rounded
+    /// up to whole seconds. If the application or its node crashes, the lease expires after the
+    /// TTL, and the cluster deletes the attached keys.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -51,7 +54,7 @@ impl Versioned {
     /// ```
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let ttl = i64::try_from(seconds).unwrap_or(LEASE_SECONDS_MAX + 1);
@@ -72,37 +75,40 @@ impl Versioned {
 }
 
 impl Lease {
-    /// Its id, for [`Put::lease`].
+    /// Returns the lease ID. Set [`Put::lease`] to this ID to attach a key to the lease.
     pub fn id(&self) -> i64 {
         self.id
     }
 
-    /// True while the lease can't have expired: less than its TTL has passed since a renewal was
-    /// sent that the cluster confirmed. A revocation by others is noticed at the next renewal.
+    /// Returns true if the lease cannot have expired yet, because the last confirmed renewal was
+    /// sent less than one TTL ago. If another client revokes the lease, this method keeps returning
+    /// true until the next renewal.
     pub fn is_alive(&self) -> bool {
         self.until.has_changed().is_ok() && self.clock.boottime() < *self.until.borrow()
     }
 
-    /// Resolves when the lease has ended or may have, also if the node has no majority. It is not
-    /// renewed after that.
+    /// Waits until the lease has been revoked or may have expired. The future completes even if the
+    /// node cannot reach a majority. Afterwards, the lease is no longer renewed.
     pub async fn lost(&self) {
         let mut until = self.until.clone();
         while until.changed().await.is_ok() {}
     }
 
-    /// Writes a key that is deleted when the lease ends. Returns the revision of the write.
+    /// Sets `key` to `value` and attaches the key to this lease, so that the key is deleted when
+    /// the lease expires or is revoked. Returns the revision of the write.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
         let put = Put { lease: self.id, ..Put::new(super::owned(key), super::owned(value)) };
         Ok(self.keys.execute(&put).await?.revision)
     }
 
-    /// Ends the lease and deletes its keys. It is no error if it has ended already.
+    /// Revokes the lease and deletes the attached keys. Also succeeds if the lease has already
+    /// expired or been revoked.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn revoke(self) -> Result<(), Error> {
         match self.keys.execute(&LeaseRevoke { id: self.id }).await {
             Err(error) if error.refusal() != Some(Refusal::LeaseNotFound) => Err(error),

@@ -1,4 +1,5 @@
-//! The node, as the tasks of leases, locks and watches see it from its own thread.
+//! Implements the in-process client through which lease, lock and watch tasks send requests to the
+//! node. These tasks run on the node's thread.
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
-//! Locks and elections. Each claim has a lease of its own, because claims that shared one would be
-//! the same claim, and would not exclude each other.
+//! Implements distributed locks and leader elections on top of versioned keys.
+//!
+//! Each attempt to acquire a lock creates its own lease. The lease ID identifies a contender, so
+//! two contenders that shared a lease could both hold the lock at the same time.
 
 use std::time::Duration;
 
@@ -13,7 +15,8 @@ use super::{
 };
 use crate::{Error, ErrorKind, Store};
 
-/// A lock that is held, or the leadership in an election. Dropping it releases it.
+/// A guard that represents an acquired lock or the leadership of an election. Dropping the guard
+/// releases the lock or resigns the leadership.
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct Lock {
@@ -21,7 +24,8 @@ pub struct Lock {
     held: Held,
 }
 
-/// Follows an election until it is dropped: see [`Versioned::observe`].
+/// Reports the leader changes of an election until it is dropped. Created by
+/// [`Versioned::observe`].
 #[derive(Debug)]
 pub struct Observer {
     store: Store,
@@ -29,10 +33,11 @@ pub struct Observer {
 }
 
 impl Versioned {
-    /// Waits for the lock `name`, however long that takes. Contenders get it in the order in which
-    /// they asked, also those of `etcdctl lock` and of HTTP. Dropping the future gives up.
+    /// Acquires the lock `name`, waiting indefinitely if another client holds it. Contenders
+    /// acquire the lock in the order of their requests, including contenders that use
+    /// `etcdctl lock` or the HTTP API. Drop the future to stop waiting.
     ///
-    /// If this program or its node dies, the lock is free after `ttl`.
+    /// If the application or its node crashes, the lock is released after `ttl`.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -48,15 +53,17 @@ impl Versioned {
     /// ```
     ///
     /// # Errors
-    /// [`Error`]; [`Refusal::LeaseNotFound`] if the claim has ended while it waited.
+    /// Fails with [`Refusal::LeaseNotFound`] if this contender loses its lease or its key while
+    /// waiting. See [`Error`] for other failures.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, Error> {
         self.campaign(name, "", ttl).await
     }
 
-    /// As [`Versioned::lock`], but `None` if others still come first after `wait`.
+    /// Acquires the lock `name` like [`Versioned::lock`], but returns `None` if the lock is still
+    /// unavailable after `wait`.
     ///
     /// # Errors
-    /// As for [`Versioned::lock`].
+    /// Fails for the same reasons as [`Versioned::lock`].
     pub async fn try_lock(
         &self,
         name: impl AsRef<[u8]>,
@@ -66,11 +73,12 @@ impl Versioned {
         self.claim(Claim { name: owned(name), wait: Some(wait), ..Claim::default() }, ttl).await
     }
 
-    /// Waits until this candidate leads the election `name`. An election is a lock whose holder
-    /// shows a `value`, such as its address.
+    /// Enters the election `name` as a candidate, and waits until this candidate is elected. An
+    /// election is a lock whose holder publishes a `value`, such as its address. It is unrelated to
+    /// Raft leadership.
     ///
     /// # Errors
-    /// As for [`Versioned::lock`].
+    /// Fails for the same reasons as [`Versioned::lock`].
     pub async fn campaign(
         &self,
         name: impl AsRef<[u8]>,
@@ -81,18 +89,19 @@ impl Versioned {
         self.claim(claim, ttl).await?.ok_or_else(|| Refusal::UnexpectedReply.into())
     }
 
-    /// The key of the election's leader, or of the lock's holder.
+    /// Returns the key and value of the current leader of the election `name`, or of the holder if
+    /// `name` is a lock. Returns `None` if there is no leader or holder.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn leader(&self, name: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         Ok(self.execute(&lock::holder(name.as_ref())).await?.kvs.pop())
     }
 
-    /// Follows the election `name`.
+    /// Returns an [`Observer`] that reports the leader changes of the election `name`.
     ///
     /// # Errors
-    /// [`Error::Stopped`].
+    /// Returns [`Error::Stopped`] if the node has stopped.
     pub async fn observe(&self, name: impl AsRef<[u8]>) -> Result<Observer, Error> {
         let (name, store) = (owned(name), self.store.clone());
         self.on_node(move |local, _| async move {
@@ -129,29 +138,32 @@ impl Versioned {
 }
 
 impl Lock {
-    /// The fencing token. Each later holder has a higher one, so what the lock protects can refuse
-    /// a holder that was paused for longer than its lease.
+    /// Returns the fencing token, which is higher for each successive holder of the lock. Send the
+    /// token to the protected resource, so that the resource can reject a former holder that was
+    /// paused until after its lease expired.
     pub fn token(&self) -> i64 {
         self.held.token
     }
 
-    /// The holder's key.
+    /// Returns the versioned key that records this holder's ownership of the lock.
     pub fn key(&self) -> &Bytes {
         &self.held.key
     }
 
-    /// The lock's lease. Its keys are deleted when the lock is released.
+    /// Returns the lock's lease. Keys attached to this lease are deleted when the lock is released.
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    /// The condition for a [`Txn`](super::Txn) that must run only while this lock is held.
+    /// Returns a condition that is true only while this guard holds the lock. Add the condition to
+    /// a [`Txn`](super::Txn) to prevent writes after the lock is lost.
     pub fn is_held(&self) -> Compare {
         lock::is_held(&self.held.key, self.held.token)
     }
 
-    /// Resolves when the lock is lost or may be: see [`Lease::lost`]. A deletion of its key is
-    /// noticed at once.
+    /// Waits until the lock may have been lost, either because its lease is [lost](Lease::lost) or
+    /// because its key was deleted. A deletion is detected immediately, without waiting for the
+    /// next lease renewal.
     pub async fn lost(&self) {
         first(self.lease.lost(), self.deleted()).await;
     }
@@ -180,19 +192,21 @@ impl Lock {
         }
     }
 
-    /// Shows another value to those who observe the election; false if this one leads no longer.
+    /// Publishes a new `value` to the election's observers without starting a new election. Returns
+    /// false if this candidate is no longer the leader.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<bool, Error> {
         let txn = election::proclaim(&self.held.key, self.held.token, owned(value));
         Ok(self.lease.keys().execute(&txn).await?.succeeded)
     }
 
-    /// Releases the lock, or resigns; false if it was lost before.
+    /// Releases the lock, or resigns the leadership of the election. Returns false if the lock had
+    /// already been lost.
     ///
     /// # Errors
-    /// [`Error`].
+    /// See [`Error`] for the possible failures.
     pub async fn release(self) -> Result<bool, Error> {
         let txn = lock::release(&self.held.key, self.held.token);
         let was_held = self.lease.keys().execute(&txn).await?.succeeded;
@@ -202,10 +216,12 @@ impl Lock {
 }
 
 impl Observer {
-    /// First the present leader, then each change of the leader or of its value.
+    /// Returns the election's current leader on the first call. Each later call waits until the
+    /// leader or the leader's value changes.
     ///
     /// # Errors
-    /// [`Error`]. The next call goes on from the present.
+    /// Returns an [`Error`] if the node cannot determine the leader. The next call starts again
+    /// with the current leader.
     pub async fn next(&mut self) -> Result<Observed, Error> {
         self.seen.recv().await.unwrap_or_else(|| Err(self.store.is_over()))
     }

@@ -1,4 +1,4 @@
-//! A watcher of a range.
+//! Implements [`Watch`], which streams the changes to a range of versioned keys.
 
 use std::sync::Arc;
 
@@ -8,17 +8,20 @@ use quorate_api::versioned::{Client as _, first};
 use super::{Event, Refusal, Versioned, WatchRequest};
 use crate::Error;
 
-/// Changes in their order, in whole revisions.
+/// A batch of changes from a [`Watch`], in revision order. The changes of one revision are never
+/// split across batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batch {
-    /// All changes up to this revision have been returned. Another watch goes on at the next one.
+    /// The watch has delivered all changes up to and including this revision. To resume with a new
+    /// watch, start at `revision + 1`.
     pub revision: i64,
-    /// The changes. Only a watch with `progress_notify` gets batches without any.
+    /// The changes. The list can be empty only if the watch was created with `progress_notify`.
     pub events: Vec<Event>,
 }
 
-/// Receives changes until it is dropped: see [`Versioned::watch`].
+/// A stream of changes to a range of versioned keys, created by [`Versioned::watch`]. Drop it to
+/// cancel the watch.
 #[derive(Debug)]
 pub struct Watch {
     watcher: Watcher,
@@ -28,13 +31,15 @@ pub struct Watch {
 }
 
 impl Versioned {
-    /// Watches a range: every change once, in order, also over changes of leader. Without a start
-    /// revision it gets all changes that are begun after this call has returned.
+    /// Watches a range of keys. The watch delivers every change exactly once and in order, even
+    /// across leader changes. Without a start revision, the watch delivers every write that starts
+    /// after this method returns.
     ///
-    /// A watch that is read slowly takes no memory: it falls behind in the history.
+    /// The node does not buffer changes for a slow consumer. Instead, the watch reads them later
+    /// from the revision history.
     ///
     /// # Errors
-    /// [`Error`].
+    /// Returns [`Error::Invalid`] if the range is empty. See [`Error`] for other failures.
     pub async fn watch(&self, request: WatchRequest) -> Result<Watch, Error> {
         if request.range.is_empty() {
             return Err(Error::invalid(
@@ -69,12 +74,14 @@ fn no_leader() -> Error {
 }
 
 impl Watch {
-    /// The next changes. If the future is dropped, none is lost.
+    /// Waits for the next batch of changes. This method is cancel-safe: dropping the future does
+    /// not lose a change.
     ///
     /// # Errors
-    /// [`Error::NotApplied`] once for each outage in which this node has had no leader for three
-    /// seconds; the watch goes on. Any other error is its end. After [`Refusal::Compacted`], list
-    /// the keys again and watch from there.
+    /// Returns [`Error::NotApplied`] once per outage if this node has had no leader for three
+    /// seconds. In that case, the watch remains usable. Any other error terminates the watch. After
+    /// [`Refusal::Compacted`], list the keys again, and start a new watch just after the revision
+    /// of that list.
     pub async fn next(&mut self) -> Result<Batch, Error> {
         loop {
             if let Some(end) = &self.end {
