@@ -1,6 +1,6 @@
 //! Types of the library that programs may match without a wildcard, or build field by field: one
 //! more variant or field would break them. Where this file no longer compiles, the library has to
-//! grow in another way (docs/use/library.md, "What may grow"). There is nothing to run.
+//! grow in another way (docs/use/library.md, "API stability"). There is nothing to run.
 
 #![expect(
     clippy::needless_pass_by_value,

@@ -53,7 +53,7 @@ fn a_node_on_disk_takes_no_maxmemory() {
     assert_eq!(shown, ["maxmemory", "0"]);
     ask::<()>(&mut node, &["CONFIG", "SET", "maxmemory", "0"]).unwrap();
     let error = ask::<()>(&mut node, &["CONFIG", "SET", "maxmemory", "100mb"]).unwrap_err();
-    assert!(error.to_string().contains("keeps its data on the disk"), "{error}");
+    assert!(error.to_string().contains("uses the disk engine"), "{error}");
 }
 
 /// The value of the setting `name` on each member that answers, where it is from, and what a

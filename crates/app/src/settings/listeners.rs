@@ -203,7 +203,7 @@ mod tests {
         assert!(check(&open, both).is_ok() && check(&open, OPEN).is_ok());
         let peers = [("peer-listen", "10.0.0.1:1")];
         assert!(refusal(&peers).starts_with("--peer-listen is 10.0.0.1:1: peers"));
-        assert!(refusal(&[("http-listen", "10.0.0.1:1")]).contains("give a --password-file"));
+        assert!(refusal(&[("http-listen", "10.0.0.1:1")]).contains("Set a --password-file"));
     }
 
     #[test]
