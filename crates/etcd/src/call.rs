@@ -1,4 +1,5 @@
-//! One call, however it has arrived: its user, its messages, and its commands for the node.
+//! Holds the state of one etcd API call, received over gRPC or the JSON gateway. A call checks the
+//! user's permissions, exchanges messages with the client, and submits commands to the node.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;

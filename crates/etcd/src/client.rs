@@ -1,7 +1,7 @@
-//! A small gRPC client for etcd's API, for Quorate and for etcd itself.
+//! Implements a small gRPC client for etcd's API, which works with both Quorate and etcd.
 //!
-//! It has one connection, repeats nothing, and has no time limits. Dropping a future or a
-//! [`Receiver`] together with its [`Sender`] cancels the call.
+//! The client uses one connection, and has no retries or timeouts. To cancel a call, drop its
+//! future, or drop both its [`Receiver`] and its [`Sender`].
 
 use std::future::poll_fn;
 use std::io;

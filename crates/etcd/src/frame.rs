@@ -1,4 +1,5 @@
-//! gRPC's framing: each message follows a flag for compression and its length in four bytes.
+//! Implements gRPC message framing: each message is preceded by a compression flag and a four-byte
+//! length.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 

@@ -1,8 +1,8 @@
-//! etcd's JSON gateway: the same calls as `POST /v3/...` over HTTP/1.1, and `/version` and
-//! `/health`.
+//! Implements etcd's JSON gateway, which serves the gRPC methods as `POST /v3/...` over HTTP/1.1,
+//! along with `/version` and `/health`.
 //!
-//! An HTTP server passes the requests on. A request's body is read whole, so a stream of watchers
-//! has only the requests that are in it from the start.
+//! The HTTP server forwards these requests to the gateway. The request body is read completely
+//! first, so a client can't add requests to a watch stream after the stream has started.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

@@ -1,7 +1,7 @@
-//! One HTTP/2 connection with gRPC calls. One task serves it, and all its calls.
+//! Serves one HTTP/2 connection and all of its gRPC calls in a single task.
 //!
-//! A client that has logged in may stay silent for ever: Kubernetes keeps dozens of quiet watches.
-//! Its pings are answered however often they come.
+//! Authenticated clients have no idle timeout, because Kubernetes keeps dozens of idle watches
+//! open. Their pings are not rate-limited.
 
 mod cork;
 mod inbound;

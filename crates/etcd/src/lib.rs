@@ -1,8 +1,9 @@
-//! etcd's v3 API: gRPC, the JSON gateway, and a small client (`docs/decisions/0047`).
+//! Implements etcd's v3 API: a gRPC server, the JSON gateway, and a small client
+//! (`docs/decisions/0047`).
 //!
-//! Both ways in make a [`call::Call`], and `services` translates its messages into the requests of
-//! [`quorate_api::versioned`]. This crate does not know how keys are stored, or that there is
-//! consensus. It has no runtime or clock of its own.
+//! Both the gRPC server and the gateway create a [`call::Call`], whose messages the `services`
+//! module translates into [`quorate_api::versioned`] requests. This crate is independent of storage
+//! and consensus, and has no runtime or clock of its own.
 
 mod call;
 mod client;

@@ -1,9 +1,11 @@
-//! Who calls: the user of a token, of a certificate, or `default` if that needs no password.
+//! Authenticates callers by token or client certificate, or as the user `default` if that user
+//! requires no password.
 //!
-//! A token is its end, a MAC and a name. The MAC covers these and the hash of the password, and its
-//! key comes from the cluster's secret. So every node can check a token, none stores one, and it
-//! ends when its password is removed. Without a secret, the hash alone would be enough to make a
-//! token, so the only member of a cluster then has a random key.
+//! A token consists of an expiry time, a MAC and a user name. The MAC covers the expiry time, the
+//! name and the password hash, with a key derived from the cluster secret. Every node can therefore
+//! verify a token without storing it, and removing the password invalidates the token. A
+//! single-member cluster without a secret uses a random key, because the password hash alone would
+//! otherwise be enough to forge a token.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;

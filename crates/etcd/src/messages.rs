@@ -1,7 +1,7 @@
-//! The requests and responses of etcd's v3 API, in protobuf and in JSON.
+//! Defines the requests and responses of etcd's v3 API, with their protobuf and JSON encodings.
 //!
-//! A field is its number, its name and its type. Fields of which only one may be set are all
-//! optional here: that is the same on the wire.
+//! Each field is declared with its number, name and type. The alternatives of a protobuf `oneof`
+//! are declared as separate optional fields, which have the same wire format.
 
 mod auth;
 mod cluster;

@@ -1,4 +1,4 @@
-//! etcd's methods, with their paths in gRPC and in the JSON gateway.
+//! Lists etcd's methods, and maps gRPC and JSON gateway paths to them.
 
 use crate::status::{Code, Status};
 

@@ -1,4 +1,4 @@
-//! The other end of a connection, and the responses that it has not read.
+//! Holds the state of a connected client, and accounts for the memory of its unread responses.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Our errors and refusals as etcd's.
+//! Converts Quorate's errors and refusals into the equivalent etcd errors.
 
 use quorate_api::Error;
 use quorate_api::versioned::{Failure, Refusal};

@@ -1,4 +1,4 @@
-//! What all connections of one node share.
+//! Holds the state that all etcd client connections of a node share.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;

@@ -1,4 +1,5 @@
-//! What each method does. The services only translate: the node checks and executes.
+//! Dispatches each etcd method to its service. The services only translate messages; the node
+//! validates and executes the requests.
 
 mod alarms;
 mod auth;

@@ -1,4 +1,4 @@
-//! The figures of this front-end, for the metrics.
+//! Collects and reports the metrics of the etcd front-end.
 
 mod aliases;
 

@@ -1,7 +1,7 @@
-//! Why a call has failed, in the codes of gRPC and the words of etcd.
+//! Defines the errors of a call, using gRPC status codes and etcd's exact messages.
 //!
-//! etcd's clients recognize an error by its code and its whole text. So what we know beyond that
-//! travels beside the text, as the reason.
+//! etcd clients identify an error by its code and its complete message, so additional detail is
+//! sent separately, as the reason.
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};

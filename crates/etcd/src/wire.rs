@@ -1,4 +1,4 @@
-//! How the messages of one call travel: over gRPC as protobuf, or through the gateway as JSON.
+//! Abstracts the transport of a call's messages: protobuf over gRPC, or JSON through the gateway.
 
 #[cfg(test)]
 mod tests;

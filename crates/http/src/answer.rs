@@ -1,4 +1,4 @@
-//! Successful answers, one function per shape.
+//! Builds successful HTTP responses, with one function per kind of response.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};

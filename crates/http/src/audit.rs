@@ -1,4 +1,4 @@
-//! How the requests of administrators appear in the audit log.
+//! Converts administrative requests into audit log records.
 
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::growth::Order;

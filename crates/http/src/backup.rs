@@ -1,4 +1,4 @@
-//! `/v1/backup`: the whole state at one index, as a file.
+//! Serves `/v1/backup`, which streams a backup of all data as of one log index.
 
 use std::pin::Pin;
 use std::sync::Arc;

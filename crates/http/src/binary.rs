@@ -1,4 +1,5 @@
-//! Bytes in JSON: a string if they are UTF-8, and otherwise `{"base64":"..."}`.
+//! Encodes binary data in JSON: as a string if the data is valid UTF-8, and otherwise as
+//! `{"base64":"..."}`.
 
 use std::fmt;
 

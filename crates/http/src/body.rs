@@ -1,4 +1,5 @@
-//! Reading a request's body, within a limit of its own and a limit for all connections together.
+//! Reads request bodies, enforcing a size limit per request and a memory limit across all
+//! connections.
 
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};

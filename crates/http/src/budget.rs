@@ -1,4 +1,4 @@
-//! A limit on the bytes that all connections together may hold.
+//! Enforces a memory budget that all HTTP connections share.
 
 use std::io;
 use std::sync::Arc;

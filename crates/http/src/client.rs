@@ -1,4 +1,5 @@
-//! The client through which handlers reach the node. It checks the rights of their caller.
+//! Provides the client through which HTTP handlers call the node. The client checks the permissions
+//! of the request's user.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

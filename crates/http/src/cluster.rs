@@ -1,5 +1,5 @@
-//! `/v1/cluster` and `/v1/node`: the members and their state, changes of members, and changes of
-//! the leader.
+//! Serves `/v1/cluster` and `/v1/node`, which report status, change the membership and transfer
+//! leadership.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! `/v1/commands`: Redis commands as JSON (`docs/decisions/0040`).
+//! Serves `/v1/commands`, which runs Redis commands sent as JSON (`docs/decisions/0040`).
 //!
-//! Each request has a Redis connection of its own inside of the process, which is logged in as its
-//! caller. So rights, limits and the audit log are those of every other Redis client.
+//! Each request opens its own in-process Redis connection, authenticated as the request's user.
+//! Permissions, limits and audit logging therefore work as for any other Redis client.
 
 mod link;
 mod output;

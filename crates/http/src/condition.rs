@@ -1,4 +1,4 @@
-//! Conditional requests: a key's revision is its (strong) entity tag.
+//! Handles `If-Match` and `If-None-Match`, using a key's revision as its strong entity tag.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 

@@ -1,4 +1,4 @@
-//! One connection: one request after the other, until one side ends it.
+//! Serves the requests of one HTTP connection in order, until either side closes the connection.
 
 mod progress;
 mod watchdog;

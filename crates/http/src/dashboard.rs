@@ -1,6 +1,7 @@
-//! The files of the dashboard, which are part of the binary.
+//! Serves the dashboard's static files, which are embedded in the binary.
 //!
-//! The page gets all its data from the documented routes, as its user. It has no rights of its own.
+//! The dashboard loads all its data from the documented endpoints, so it has only the permissions
+//! of the logged-in user.
 
 use std::future::ready;
 

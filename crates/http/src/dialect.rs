@@ -1,5 +1,5 @@
-//! The HTTP interfaces of Quorate's predecessors, so that the curl commands of their users still
-//! work. One file each.
+//! Implements the HTTP APIs of Quorate's predecessors, one per submodule, so that their existing
+//! clients continue to work.
 
 pub(crate) mod hraftd;
 pub(crate) mod huffleraft;

@@ -1,5 +1,5 @@
-//! `/v1/doctor`: what is wrong with the cluster, as far as this node can tell without logging in to
-//! others. The command `quorate doctor` uses the same rules.
+//! Serves `/v1/doctor`, which diagnoses the cluster from the information that this node can obtain
+//! without logging in to other nodes. `quorate doctor` uses the same checks.
 
 mod backups;
 mod finding;

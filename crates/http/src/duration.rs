@@ -1,4 +1,4 @@
-//! Times in requests. A number alone is seconds.
+//! Parses durations in requests. A number without a unit means seconds.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! The only place for status codes. Every failure is sent as an RFC 9457 problem.
+//! Converts every failure into an RFC 9457 problem response. No other module chooses error status
+//! codes.
 //!
-//! The detail says what was wrong and what to do. There are few kinds; the `type` of each points to
-//! its section in `docs/reference/http.md`.
+//! A problem's `detail` explains what failed and how to fix it, and its `type` links to a section
+//! of `docs/reference/http.md`.
 
 use std::borrow::Cow;
 

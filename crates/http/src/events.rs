@@ -1,5 +1,5 @@
-//! `/v1/events`: events of the cluster as server-sent events, from now on or from where a reader
-//! stopped.
+//! Serves `/v1/events`, which streams cluster events as server-sent events. A client can resume
+//! after the last event that it received.
 
 use std::future::Future;
 use std::pin::Pin;

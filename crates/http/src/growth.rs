@@ -1,4 +1,5 @@
-//! Below `/v1/cluster/shards`: splits and moves, and how far they have got.
+//! Serves the endpoints under `/v1/cluster/shards` that start, cancel and monitor shard splits and
+//! moves.
 
 use std::sync::Arc;
 

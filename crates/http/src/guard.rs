@@ -1,5 +1,5 @@
-//! The checks before a request reaches the router: its Host header, the password, and the page that
-//! it comes from. Order matters: a request with a foreign name must learn nothing else.
+//! Checks a request's `Host` header, credentials and origin before routing. Order matters: a
+//! request with a disallowed host name must not learn the results of the other checks.
 
 mod authority;
 mod host;

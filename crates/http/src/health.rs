@@ -1,4 +1,4 @@
-//! `/livez` and `/readyz`, for programs that restart processes and direct traffic.
+//! Serves the `/livez` and `/readyz` health checks for process supervisors and load balancers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! `/v1/history`: the last quarter of an hour of this node, second by second.
+//! Serves `/v1/history`, which returns this node's metrics for the last 15 minutes, with one sample
+//! per second.
 
 pub(crate) mod sample;
 

@@ -1,5 +1,5 @@
-//! The `Idempotency-Key` header: a write with such a key takes effect once, however often it is
-//! sent.
+//! Parses the `Idempotency-Key` header, which makes a write take effect only once even if the
+//! client retries it.
 
 use axum::http::HeaderMap;
 use bytes::Bytes;

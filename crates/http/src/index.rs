@@ -1,4 +1,5 @@
-//! The index at `/`, the OpenAPI document, the reference, and answers to wrong paths.
+//! Serves the endpoint index at `/`, the OpenAPI document and the HTTP reference, and returns the
+//! errors for unknown paths and methods.
 
 use std::future::{Ready, ready};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! JSON request bodies. The content type is ignored, because curl's `-d` claims that the body is a
-//! form.
+//! Parses JSON request bodies. The content type is ignored, because `curl -d` labels the body as
+//! form data.
 
 use std::collections::BTreeMap;
 use std::fmt;

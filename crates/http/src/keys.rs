@@ -1,4 +1,5 @@
-//! `/v1/keys` and `/v1/key`: keys of all types in byte order, without their values.
+//! Serves `/v1/keys`, which lists keys of all types in byte order, and `/v1/key`, which describes
+//! one key. Neither endpoint returns values.
 
 use std::sync::Arc;
 

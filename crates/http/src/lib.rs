@@ -1,10 +1,12 @@
-//! The HTTP and JSON front-end, on the node's own port.
+//! Implements the HTTP and JSON front-end, which runs on the node's client port.
 //!
-//! A request passes the guards (Host, user, Origin), then the router finds its handler, and the
-//! handler asks the node through [`quorate_api::Handle`]. This crate does not know what a key
-//! means, or that there is consensus. Only `error.rs` chooses status codes for errors. The crate
-//! has no runtime, clock or random numbers of its own: its futures run on any executor, and the
-//! time comes from [`quorate_env::Clock`]. The reference for users is `docs/reference/http.md`.
+//! A request first passes the host, authentication and origin checks. The router then selects a
+//! handler, which calls the node through [`quorate_api::Handle`]. Only `error.rs` chooses error
+//! status codes.
+//!
+//! This crate is independent of key semantics and consensus. It has no runtime, clock or random
+//! number generator of its own: its futures run on any executor, and it reads the time from
+//! [`quorate_env::Clock`]. `docs/reference/http.md` documents the API for users.
 
 mod answer;
 mod audit;

@@ -1,4 +1,4 @@
-//! `/v1/log`: the newest entries of this node's Raft log.
+//! Serves `/v1/log`, which lists the newest entries of this node's Raft log.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Members as given in requests.
+//! Validates the member addresses in requests that change the membership.
 
 use quorate_api::{AdminRequest, Place, address};
 

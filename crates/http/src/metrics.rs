@@ -1,4 +1,4 @@
-//! `/metrics`, in Prometheus' text format 0.0.4, and the figures of this front-end.
+//! Serves `/metrics` in Prometheus text format 0.0.4, and adds the HTTP front-end's own metrics.
 
 use std::fmt::{Display, Write as _};
 use std::sync::Arc;

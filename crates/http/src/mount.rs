@@ -1,6 +1,6 @@
-//! Paths that another front-end answers. This crate checks `Host` and `Origin`, and keeps its
-//! limits on bodies and time. Who the client is, and what it may do, is for the other front-end to
-//! check.
+//! Delegates paths to another front-end, such as etcd's JSON gateway. This crate checks `Host` and
+//! `Origin`, and enforces its body size limits and timeouts. The other front-end is responsible for
+//! authentication and authorization.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Settings of the HTTP front-end, which the binary chooses.
+//! Defines the options with which the binary configures the HTTP front-end.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! A page that belongs to no node: its owner brings the files, and answers its requests.
+//! Serves a standalone web page for a program that is not a node. The program supplies the page's
+//! files and handles its requests.
 //!
-//! It has the guards, the content security policy and the shared files of the dashboard. The owner
-//! is asked only for POST requests, because the Origin guard checks no others. A node has no
-//! [`Page`].
+//! A [`Page`] uses the dashboard's request guards, content security policy and shared files. Only
+//! POST requests are passed to the program, and they must pass the origin check first.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! Keys in paths: percent-decoded once, to bytes.
+//! Extracts keys from URL paths, percent-decoding them exactly once into bytes.
 
 use axum::http::Uri;
 use quorate_api::limits;

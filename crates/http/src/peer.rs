@@ -1,4 +1,4 @@
-//! The other end of a connection.
+//! Holds the information about the client of an HTTP connection.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A connection inside of the process, from an HTTP request to the Redis front-end.
+//! Provides the in-process connection from an HTTP request handler to the Redis front-end.
 
 use std::io;
 use std::pin::Pin;

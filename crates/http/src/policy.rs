@@ -1,4 +1,5 @@
-//! `/v1/cluster/policy`: the policy by which the leader gives and moves votes.
+//! Serves `/v1/cluster/policy`, which manages the policy that the leader follows to assign and
+//! replace voters.
 
 use std::sync::Arc;
 

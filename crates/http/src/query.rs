@@ -1,5 +1,6 @@
-//! Query strings. Unknown parameters are refused: with a mistyped `ttl`, for example, a key would
-//! be kept for ever. Only reads in the predecessors' interfaces ignore them.
+//! Parses query strings. Unknown parameters are rejected, because a misspelled `ttl`, for example,
+//! would create a key that never expires. Only reads in the compatibility APIs (`dialect`) ignore
+//! unknown parameters.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;

@@ -1,7 +1,8 @@
-//! The commands and keys that a request is equivalent to. Its user must be allowed to run them.
+//! Authorizes each HTTP request by checking the user's permissions for the equivalent Redis
+//! commands and keys.
 //!
-//! Whatever a handler wants of the node goes through the [`Client`](crate::client::Client), which
-//! asks here. So no route can be forgotten, and there is no second model of rights.
+//! Handlers reach the node only through the [`Client`](crate::client::Client), which runs these
+//! checks. No route can therefore skip authorization, and HTTP needs no separate permission model.
 
 use quorate_api::acl::Known;
 use quorate_api::audit::{Record, Subject};

@@ -1,4 +1,4 @@
-//! The whole front-end: the checks, then the router.
+//! Assembles the HTTP server, which passes each request through the guards and then to the router.
 
 pub(crate) mod relay;
 

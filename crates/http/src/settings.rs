@@ -1,5 +1,6 @@
-//! `/v1/settings`: this node's settings, and changes of them. The program that has read the
-//! settings answers; this front-end checks the rights and keeps the audit log.
+//! Serves `/v1/settings`, which lists and changes this node's settings. This module checks
+//! permissions and writes audit records, and delegates each request to the program that loaded the
+//! settings.
 
 use std::sync::Arc;
 

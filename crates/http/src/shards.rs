@@ -1,4 +1,4 @@
-//! `/v1/cluster/shards`: the shards, as this node knows them.
+//! Serves `/v1/cluster/shards`, which lists the shards as this node sees them.
 
 pub(crate) mod layout;
 

@@ -1,4 +1,4 @@
-//! A status as JSON.
+//! Serializes node and cluster status as JSON.
 
 use std::time::Duration;
 

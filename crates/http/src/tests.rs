@@ -1,5 +1,5 @@
-//! The front-end as its clients see it: raw bytes through a pipe, a fake node behind the handle,
-//! and a simple executor instead of a runtime.
+//! Tests the HTTP front-end from a client's point of view. The tests send raw bytes through an
+//! in-memory pipe, and use a fake node and a simple executor instead of a runtime.
 
 mod backup;
 mod cluster;

@@ -1,4 +1,5 @@
-//! `/v1/kv/<key>`: raw bytes under any key, with revisions as entity tags.
+//! Serves `/v1/kv/<key>`, which reads and writes values as raw bytes and uses revisions as entity
+//! tags.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! `/v1/versioned`: the versioned keys, with transactions, leases, locks and watches. Each route
-//! translates to a request of [`quorate_api::versioned`].
+//! Serves `/v1/versioned`, which provides versioned keys with transactions, leases, locks and
+//! watches. Each handler translates its HTTP request into a [`quorate_api::versioned`] request.
 
 mod keys;
 mod leases;

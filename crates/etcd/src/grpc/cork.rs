@@ -1,5 +1,6 @@
-//! Gathers what a connection writes in one turn. `h2` flushes after each message of more than a few
-//! hundred bytes, which would be a system call and a packet for every response and every event.
+//! Batches the writes that a connection makes in one event loop iteration. `h2` flushes after each
+//! message of more than a few hundred bytes, which would otherwise cost a system call and a packet
+//! per response or event.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

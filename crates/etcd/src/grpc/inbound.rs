@@ -1,9 +1,10 @@
-//! Replaces the `:authority` of each request before `h2` reads it. etcd's own clients send values
-//! such as `http://host:2379` and `#initially=[...]`, which etcd ignores and `h2` refuses.
+//! Replaces the `:authority` header of each request before `h2` reads it. etcd's own clients send
+//! values such as `http://host:2379` and `#initially=[...]`, which etcd ignores but `h2` rejects.
 //!
-//! Headers are compressed with a table that both sides keep (RFC 7541), and a value is spelled out
-//! only when it enters the table. Our value is never longer than the client's. So our table drops
-//! no entry before the client's does, and the positions, which count from the newest, are the same.
+//! HPACK (RFC 7541) compresses headers with a dynamic table that both sides maintain, and sends a
+//! value in full only when adding it to the table. The replacement is never longer than the
+//! original, so the server's table never evicts an entry before the client's table does. Table
+//! indexes count from the newest entry, so they remain the same on both sides.
 
 use std::io;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! One gRPC call on its HTTP/2 stream: headers, messages, and the status in the trailers.
+//! Runs one gRPC call on its HTTP/2 stream: handles the headers and messages, and sends the final
+//! status in the trailers.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

@@ -1,4 +1,4 @@
-//! The messages of the service Auth.
+//! Defines the messages of etcd's Auth service.
 
 use bytes::Bytes;
 

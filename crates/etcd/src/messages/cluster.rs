@@ -1,4 +1,4 @@
-//! The messages of the services Cluster and Maintenance, and of gRPC's health check.
+//! Defines the messages of etcd's Cluster and Maintenance services, and of the gRPC health check.
 
 use bytes::Bytes;
 

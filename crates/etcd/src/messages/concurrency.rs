@@ -1,4 +1,4 @@
-//! The messages of the services Lock and Election.
+//! Defines the messages of etcd's Lock and Election services.
 
 use bytes::Bytes;
 

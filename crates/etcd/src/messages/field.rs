@@ -1,7 +1,8 @@
-//! The types that fields have, and how each is written in protobuf and in JSON.
+//! Encodes and decodes each type of message field in protobuf and JSON.
 //!
-//! JSON is that of etcd's gateway: bytes in base64, 64-bit numbers as strings, and no fields that
-//! are zero. Numbers and enumerations are read in both of their forms.
+//! The JSON format matches etcd's gateway: bytes are base64, 64-bit integers are strings, and
+//! fields with zero values are omitted. The decoder accepts integers with or without quotes, and
+//! enum values by name or number.
 
 use std::borrow::Cow;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! The messages of the service KV.
+//! Defines the messages of etcd's KV service.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The messages of the service Lease.
+//! Defines the messages of etcd's Lease service.
 
 use bytes::Bytes;
 

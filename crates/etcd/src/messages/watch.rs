@@ -1,4 +1,4 @@
-//! The messages of the service Watch.
+//! Defines the messages of etcd's Watch service.
 
 use bytes::Bytes;
 

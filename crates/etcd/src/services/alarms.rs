@@ -1,5 +1,5 @@
-//! etcd's alarm NOSPACE. It stands for our alarms about space, which end with their causes, and for
-//! those that an operator has raised.
+//! Implements etcd's NOSPACE alarm. The alarm is active while Quorate reports insufficient memory
+//! or disk space, in which case it clears automatically, or after an operator has raised it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The service Auth: tokens, and what the changes of users and roles share
-//! (`docs/decisions/0059`).
+//! Implements etcd's Auth service: issues tokens, and provides the code shared by user and role
+//! changes (`docs/decisions/0059`).
 
 pub(super) mod roles;
 pub(super) mod users;

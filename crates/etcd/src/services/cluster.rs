@@ -1,4 +1,5 @@
-//! The members and their status, and the health checks.
+//! Implements the etcd methods for the member list, member status, leadership transfer and health
+//! checks.
 
 use quorate_api::audit::{Record, Subject};
 use quorate_api::status::{MemberStatus, Role};

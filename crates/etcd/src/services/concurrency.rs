@@ -1,4 +1,5 @@
-//! The services Lock and Election, on the recipe that all front-ends share.
+//! Implements etcd's Lock and Election services with the locking algorithm that all front-ends
+//! share.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,5 +1,6 @@
-//! Maintenance's Hash and HashKV: a checksum of this member's versioned keys at one revision. It
-//! can be compared between members, but not with etcd's, which is one of its own file's records.
+//! Implements the Maintenance methods `Hash` and `HashKV`, which checksum this member's versioned
+//! keys at one revision. Checksums are comparable between Quorate members, but not with etcd, which
+//! hashes the records of its own database file.
 
 use quorate_api::versioned::{KeyRange, KeyValue, RangeRequest, Refusal, Request as _};
 use quorate_api::{Consistency, OwnedCall};

@@ -1,4 +1,4 @@
-//! The service KV.
+//! Implements etcd's KV service by translating its messages into requests on versioned keys.
 
 use quorate_api::Consistency;
 use quorate_api::versioned::{self, CompareOp, KeyRange, Op, OpResponse};

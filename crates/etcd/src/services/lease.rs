@@ -1,4 +1,4 @@
-//! The service Lease.
+//! Implements etcd's Lease service, which grants, renews, inspects and revokes leases.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};

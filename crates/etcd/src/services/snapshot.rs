@@ -1,5 +1,5 @@
-//! Maintenance's Snapshot: our backup, with the end that etcd's clients demand
-//! (`docs/decisions/0060`).
+//! Implements the Maintenance method `Snapshot`, which streams a Quorate backup followed by the
+//! padding and SHA-256 checksum that etcd clients require (`docs/decisions/0060`).
 
 use std::future::poll_fn;
 

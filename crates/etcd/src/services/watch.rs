@@ -1,7 +1,8 @@
-//! The service Watch: any number of watchers on one stream.
+//! Implements etcd's Watch service, which multiplexes many watchers on one stream.
 //!
-//! Nothing is taken from the node, and no request is read, while the client has not read what was
-//! sent. So a slow client has no queue here: it falls behind in the history.
+//! The stream stops fetching events and reading requests until the client has read the earlier
+//! responses. Events for a slow client are therefore not queued here; its watchers fall behind in
+//! the revision history instead.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;

@@ -1,5 +1,6 @@
-//! Figures under the names that etcd has for them, for its alerts and dashboards. A name that would
-//! mean something else here is left out: an alert on it would tell an operator the wrong cause.
+//! Exports metrics under etcd's names, so that existing etcd alerts and dashboards work. Metrics
+//! that would have a different meaning in Quorate are omitted, because alerts on them would mislead
+//! operators.
 
 use quorate_api::figures::{FSYNC, Kind, ROUND_TRIP, Value};
 use quorate_api::status::Role;

@@ -1,4 +1,4 @@
-//! Messages in both formats. The bytes of protobuf are those that Python's client for etcd sends.
+//! Tests the protobuf and JSON encodings. The protobuf samples come from the Python etcd client.
 
 use super::*;
 use crate::messages::{Filter, LeaseResponse, ResponseHeader, WatchRequest};

@@ -1,4 +1,5 @@
-//! A request's end of its Redis connection: it writes commands, and reads the parts of replies.
+//! Writes an HTTP request's commands to its in-process Redis connection, and reads the replies
+//! incrementally.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

@@ -1,7 +1,8 @@
-//! The answer of `/v1/commands`, in pieces that count in the memory for answers.
+//! Builds the response of `/v1/commands` in chunks that count toward the memory budget for
+//! responses.
 //!
-//! A reply for which there is no memory is replaced by an error. The request is not refused,
-//! because its commands have been executed.
+//! A reply that exceeds the budget is replaced by an error. The request as a whole is not rejected,
+//! because its commands have already been executed.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -1,4 +1,5 @@
-//! The body of `/v1/commands`, and the commands that a request can't run.
+//! Parses the request body of `/v1/commands`, and rejects commands that are not supported over
+//! HTTP.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,5 +1,5 @@
-//! From a reply in RESP3 to JSON, as it arrives. No tree of it is built, and other tasks run
-//! between its pieces.
+//! Converts RESP3 replies to JSON as they arrive, without building a tree. The conversion yields to
+//! other tasks between chunks.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_env::tasks::yield_now;

@@ -1,5 +1,5 @@
-//! What the watchdog must know about a connection: whether bytes move, and which side has to act
-//! next.
+//! Tracks a connection's activity for the watchdog: whether bytes are being transferred, and
+//! whether the client or the server has to act next.
 
 use std::io;
 use std::pin::Pin;

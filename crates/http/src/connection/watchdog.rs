@@ -1,9 +1,9 @@
-//! Time limits of a connection, for a request's head that does not end and for a client that
-//! neither sends nor reads.
+//! Times out connections whose client does not finish its request headers, or stops sending and
+//! reading.
 //!
-//! There is one timer per connection, not per request. It checks at intervals, and compares the
-//! figures with those of the last check. It never interrupts a node that needs long for an answer,
-//! because the node has its own deadlines.
+//! Each connection has one periodic timer instead of a timer per request. On each tick, the
+//! watchdog compares the progress counters with their previous values. It never interrupts a
+//! request that the node is processing, because the node enforces its own deadlines.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The HTTP interface of hraftd: `/key`, `/join`, `/leave`, `/status`, and its Redis fork's
-//! `/xdr/log/<index>`.
+//! Implements hraftd's HTTP API: `/key`, `/join`, `/leave` and `/status`, plus `/xdr/log/<index>`
+//! from hraftd's Redis fork.
 
 use std::sync::Arc;
 

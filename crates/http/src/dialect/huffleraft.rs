@@ -1,6 +1,6 @@
-//! The HTTP interface of huffleraft: `/<name>/key` and `/<name>/join`, for any name of a store.
+//! Implements huffleraft's HTTP API: `/<name>/key` and `/<name>/join`, for any store name.
 //!
-//! huffleraft had no reads over HTTP. Ours have the same form as its writes.
+//! huffleraft had no reads over HTTP. Quorate adds them, using the same JSON format as for writes.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The HTTP interface of raft-kv-example: `/keys/<k>/` and `/cluster/join/`. The last slash may be
-//! missing.
+//! Implements the HTTP API of raft-kv-example: `/keys/<k>/` and `/cluster/join/`. The trailing
+//! slash is optional.
 
 use std::sync::Arc;
 

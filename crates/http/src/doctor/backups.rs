@@ -1,4 +1,4 @@
-//! The doctor's findings about scheduled backups and their archive.
+//! Checks the health and configuration of scheduled backups and the log archive.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the doctor has found.
+//! Defines the result of one doctor check: its severity, observation and advice.
 
 use serde::{Serialize, Serializer};
 

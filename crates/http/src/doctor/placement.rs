@@ -1,4 +1,5 @@
-//! The doctor's rules about who votes: spares, zones and the policy for members.
+//! Checks whether the voters, spares and zones provide fault tolerance and satisfy the member
+//! policy.
 
 use quorate_api::duration;
 

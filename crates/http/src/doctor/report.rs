@@ -1,4 +1,5 @@
-//! What a node reports about itself and its cluster. Commands read it from `INFO`.
+//! Defines a node's report about itself and its cluster, which is the input to the doctor's checks.
+//! The command-line tools parse the report from `INFO`.
 
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;

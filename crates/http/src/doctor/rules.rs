@@ -1,5 +1,5 @@
-//! The rules of the doctor. `quorate doctor` applies them to the reports of all members, and
-//! `/v1/doctor` to what one node knows.
+//! Implements the doctor's general checks. `quorate doctor` applies the checks to the reports of
+//! all members, and `/v1/doctor` applies them to one node's view.
 
 use std::time::Duration;
 

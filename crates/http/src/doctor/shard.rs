@@ -1,4 +1,5 @@
-//! What a node reports about its members of the shards. Commands read it from `INFO shards`.
+//! Defines a node's report about one shard and its local replica. The command-line tools parse the
+//! report from `INFO shards`.
 
 use std::collections::BTreeMap;
 

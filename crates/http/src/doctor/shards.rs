@@ -1,5 +1,7 @@
-//! The doctor's rules about shards. Full memory, a full disk, a busy script and a member that does
-//! not catch up are alarms, which have their shards already.
+//! Checks the leadership, voters, size and load of shards.
+//!
+//! Full memory, full disks, busy scripts and lagging members are not checked here, because their
+//! alarms already name the affected shards.
 
 use std::collections::BTreeSet;
 

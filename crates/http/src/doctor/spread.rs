@@ -1,4 +1,4 @@
-//! The doctor's rules about where the shards are, and about the splits and moves that change that.
+//! Checks the distribution of shards across nodes and zones, and the progress of splits and moves.
 
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::by_cause;

@@ -1,4 +1,4 @@
-//! Host and port as given in a request.
+//! Parses the host and port that a request is addressed to.
 
 use axum::http::header;
 use axum::http::request::Parts;

@@ -1,6 +1,6 @@
-//! The check of the Host header against DNS rebinding. An attacker's page may have a name that
-//! suddenly resolves to this node. Its browser would then treat both as one site, and let the page
-//! talk to the node.
+//! Validates the `Host` header to prevent DNS rebinding. In that attack, the domain of a malicious
+//! web page starts resolving to this node, so the browser treats the node as the same origin and
+//! lets the page access it.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};

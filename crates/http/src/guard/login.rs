@@ -1,5 +1,5 @@
-//! Identifies the user of a request: by HTTP Basic, or by a Bearer token that is the user's
-//! password. Without either, the client's certificate may name the user.
+//! Authenticates a request by HTTP Basic credentials, or by a bearer token that contains the user's
+//! password. If the request has neither, the client certificate can identify the user.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Pages of other sites must not write or read. Browsers send the origin of a request, and a page
-//! can't change it. Programs that are not browsers send neither header, and are allowed.
+//! Rejects cross-site browser requests, using the `Origin` and `Sec-Fetch-Site` headers, which a
+//! web page can't forge. Clients other than browsers send neither header, and are allowed.
 
 use axum::http::{HeaderMap, header};
 

@@ -1,4 +1,4 @@
-//! One second of a node, made from its figures at both ends of that second.
+//! Computes one history sample from the node's metrics at the start and end of a second.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! `/v1/nodes/<member>/...`: a request that another member answers (`docs/decisions/0064`).
+//! Forwards `/v1/nodes/<member>/...` requests to the named member (`docs/decisions/0064`).
 //!
-//! It goes to that member's port for peers, on a connection of its own: first what is known about
-//! the client, then the request with the client's login. The member checks login and rights itself.
+//! Each request uses a new connection to the member's peer port. This node first sends information
+//! about the client, and then the request with the client's credentials. The target member
+//! authenticates and authorizes the request itself.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,4 +1,4 @@
-//! The splits, the moves and the machines of a cluster with shards, as JSON.
+//! Serializes a sharded cluster's splits, moves and per-node usage as JSON.
 
 use quorate_api::Status;
 use quorate_api::placement::LayoutStatus;

@@ -1,4 +1,4 @@
-//! `/v1/backup`: a file in parts, complete or interrupted.
+//! Tests that `/v1/backup` streams a file in chunks, including when the backup is interrupted.
 
 use bytes::Bytes;
 use quorate_api::{Consistency, Error};

@@ -1,4 +1,4 @@
-//! `/v1/cluster` and `/v1/node`.
+//! Tests the `/v1/cluster` and `/v1/node` endpoints.
 
 use quorate_api::status::Wish;
 use quorate_api::{AdminRequest, Caution, Error, Event, EventKind, EventPlace, Place};

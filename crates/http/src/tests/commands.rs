@@ -1,5 +1,5 @@
-//! `/v1/commands` with a Redis front-end whose replies the test chooses. Real ones are in the tests
-//! of processes.
+//! Tests `/v1/commands` against a fake Redis front-end with scripted replies. `tests/processes`
+//! covers the real Redis front-end.
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

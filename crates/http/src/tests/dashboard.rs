@@ -1,4 +1,5 @@
-//! The dashboard's files. What they do in a browser is tested in `tests/browser`.
+//! Tests that the dashboard's files are served. `tests/browser` covers their behaviour in a
+//! browser.
 
 use std::path::Path;
 

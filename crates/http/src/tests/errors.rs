@@ -1,4 +1,4 @@
-//! Failures and error replies as problems.
+//! Tests the conversion of node failures and error replies into problem responses.
 
 use quorate_api::{Error, ErrorCode, Reply};
 

@@ -1,4 +1,4 @@
-//! Host, password and Origin.
+//! Tests the host, password and origin checks.
 
 use std::sync::Arc;
 

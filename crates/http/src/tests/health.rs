@@ -1,4 +1,4 @@
-//! Health, metrics, the index and its documents.
+//! Tests the health checks, metrics, endpoint index and served documentation.
 
 use quorate_api::placement::{LayoutStatus, Wanted};
 use quorate_api::shards::{ShardId, ShardStatus, Slots};

@@ -1,4 +1,4 @@
-//! hraftd's dialect, byte by byte.
+//! Tests the exact responses of the hraftd-compatible API.
 
 use quorate_api::{AdminRequest, Caution, Consistency, Place};
 

@@ -1,4 +1,4 @@
-//! huffleraft's dialect, byte by byte.
+//! Tests the exact responses of the huffleraft-compatible API.
 
 use quorate_api::{AdminRequest, Place};
 

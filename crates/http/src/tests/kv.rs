@@ -1,4 +1,4 @@
-//! `/v1/kv`: raw bytes, entity tags, expiry, consistency, idempotency.
+//! Tests binary values, entity tags, expiry, consistency levels and idempotency keys in `/v1/kv`.
 
 use std::time::Duration;
 

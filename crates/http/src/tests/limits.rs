@@ -1,4 +1,4 @@
-//! Limits of bodies, heads and keys, of all connections together, and of time.
+//! Tests the size limits for bodies, headers and keys, the shared memory budgets, and the timeouts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! A request may be refused before all of it has arrived. The answer must not be lost with the
-//! connection.
+//! Tests that a client still receives the response when the server rejects a partially received
+//! request and closes the connection.
 
 use quorate_api::limits;
 use quorate_env::Clock;

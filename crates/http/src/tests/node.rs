@@ -1,4 +1,4 @@
-//! A fake node that is just a map. It executes what the front-end may send, and records it.
+//! Provides a fake node, backed by a map, that executes and records the front-end's requests.
 
 use std::collections::BTreeMap;
 

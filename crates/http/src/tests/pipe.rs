@@ -1,4 +1,4 @@
-//! A connection in memory.
+//! Provides an in-memory connection for tests.
 
 use std::io;
 use std::pin::Pin;

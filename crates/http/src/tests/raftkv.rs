@@ -1,4 +1,4 @@
-//! raft-kv-example's dialect, byte by byte.
+//! Tests the exact responses of the API that is compatible with raft-kv-example.
 
 use quorate_api::{AdminRequest, Place};
 

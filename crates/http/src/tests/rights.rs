@@ -1,4 +1,4 @@
-//! Users who may not do everything, on every route.
+//! Tests that every route enforces the permissions of restricted users.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The connection: keep-alive, pipelining, wrong paths and methods, shutdown.
+//! Tests connection handling: keep-alive, pipelining, unknown paths and methods, and shutdown.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;

@@ -1,4 +1,4 @@
-//! A server, a fake node, and clients that send bytes.
+//! Provides the test harness: a server, a fake node, and clients that send raw bytes.
 
 use std::future::Future;
 use std::pin::{Pin, pin};

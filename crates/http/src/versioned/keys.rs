@@ -1,4 +1,5 @@
-//! One key as raw bytes, with its mod revision as the entity tag; and lists of keys.
+//! Reads, writes and lists versioned keys. A single key's value is sent as raw bytes, with its mod
+//! revision as the entity tag.
 
 use axum::extract::Request;
 use axum::http::request::Parts;

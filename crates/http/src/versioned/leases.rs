@@ -1,4 +1,4 @@
-//! Leases.
+//! Serves the endpoints that grant, renew, inspect and revoke leases.
 
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};

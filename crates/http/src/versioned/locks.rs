@@ -1,4 +1,5 @@
-//! Locks. This node runs the recipe for its client, with that client's rights.
+//! Serves the lock endpoints. This node runs the locking algorithm on behalf of the client, with
+//! the client's permissions.
 
 use std::sync::Arc;
 use std::time::Duration;

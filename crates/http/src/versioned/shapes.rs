@@ -1,4 +1,4 @@
-//! The JSON that several routes share.
+//! Defines the JSON types that several `/v1/versioned` endpoints share.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Transactions, and compaction.
+//! Serves the transaction and compaction endpoints for versioned keys.
 
 use axum::extract::Request;
 use axum::response::Response;

@@ -1,5 +1,5 @@
-//! A watch as server-sent events: one event for each revision, which is its id. So a reader can go
-//! on at any node.
+//! Streams changes to versioned keys as server-sent events, one event per revision. The event ID is
+//! the revision, so a client can resume the watch on any node.
 
 use std::convert::Infallible;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! etcd's roles.
+//! Implements the methods of etcd's Auth service that manage roles.
 
 use std::sync::Arc;
 

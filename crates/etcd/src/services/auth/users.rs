@@ -1,5 +1,8 @@
-//! Our users as etcd's. A user that may do more than use versioned keys can only get and lose
-//! roles here: with its password, `root` would have its other rights, too.
+//! Exposes Quorate's ACL users as etcd users.
+//!
+//! If a user has permissions beyond the versioned keys, the only changes allowed here are granting
+//! and revoking roles. Otherwise, etcd's `root` could gain those permissions by resetting the
+//! user's password.
 
 use quorate_api::acl::{DEFAULT_USER, Known, ROOT, User, Users};
 use quorate_api::{CommandId, OwnedCall};
