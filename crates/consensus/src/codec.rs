@@ -10,7 +10,7 @@ use bytes::Bytes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// They end too early.
-    #[error("bytes end too early")]
+    #[error("unexpected end of data")]
     Short,
     /// A number is too large for its field.
     #[error("number out of range")]

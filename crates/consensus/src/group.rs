@@ -129,14 +129,15 @@ pub enum ProposeError {
     #[error("not the leader")]
     NotLeader,
     /// Too much is uncommitted, or leadership is being transferred.
-    #[error("the group accepts no proposals at the moment")]
+    #[error("the Raft group is temporarily not accepting proposals")]
     Busy,
     /// The disk is full.
     #[error("the disk is full")]
     Full,
     /// The entry does not fit into a segment of the log.
     #[error(
-        "the entry is larger than a log segment takes; raise the segment size or write less at once"
+        "the entry is larger than a log segment; increase the segment size or write less data \
+         per request"
     )]
     TooLarge,
 }
@@ -148,7 +149,7 @@ pub enum GroupError {
     #[error(transparent)]
     Log(#[from] crate::log::LogError),
     /// This version does not know an entry of the log.
-    #[error("an entry of the log: {0}")]
+    #[error("can't decode a log entry: {0}")]
     Entry(#[from] crate::codec::DecodeError),
     /// Log and snapshot contradict each other.
     #[error("raft: {0}")]

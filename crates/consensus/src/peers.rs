@@ -237,7 +237,9 @@ impl Peers {
             Ok(dialled) => Ok(dialled.stream),
             // This is how versions up to 0.3.0 refuse a purpose that they don't know.
             Err(DialError::Stranger(why)) if why.starts_with("malformed handshake") => {
-                Err("its version is older than 0.4.0, and answers only its own clients".to_owned())
+                Err("that node runs a version older than 0.4.0, which does not accept requests \
+                     relayed by other nodes"
+                    .to_owned())
             }
             Err(error) => Err(format!("{addr}: {error}")),
         }

@@ -434,6 +434,7 @@ fn stop_for_entry(entry: &Committed, error: &ApplyError) -> Stop {
 
 fn stop_for_log(failed: &LogFailed) -> Stop {
     Stop(format!(
-        "{failed}. Restart the node when the disk is well: it then reads back what is durable"
+        "{failed}. Fix the disk, then restart the node: it recovers the data that was synced to \
+         disk"
     ))
 }

@@ -64,12 +64,13 @@ impl Availability {
 fn explain(cause: HeldBack) -> &'static str {
     match cause {
         HeldBack::InDoubt => {
-            "no leader is known, and this node asks for no votes: it may have lost the end of its \
-             log. Start all other voters"
+            "no leader is known, and this node does not start an election because it may have \
+             lost the end of its log. Start all other voters"
         }
         HeldBack::MayNotLead => {
-            "no leader is known, and this node asks for no votes: no majority of the voters has \
-             reported a wall clock near its own. Correct the clocks, or start the missing voters"
+            "no leader is known, and this node does not start an election because no majority of \
+             the voters has reported a wall clock close to its own. Correct the clocks, or start \
+             the missing voters"
         }
     }
 }

@@ -236,7 +236,8 @@ impl Replica {
             return Some(doubtful);
         }
         if self.writes.is_full(self.settings.max_memory_bytes) || self.reads.is_full() {
-            let reason = "too many commands wait on this node; retry later, with fewer at a time";
+            let reason = "too many commands wait in this node's queue; retry later with fewer \
+                concurrent commands";
             return Some(Error::Overloaded { reason: reason.into() });
         }
         None
@@ -258,16 +259,16 @@ impl Replica {
         let is_new = |format| spec.asked_for(args).format > format;
         if self.format() < FORMAT_NEWEST && is_new(self.format()) {
             return Some(Ok(Reply::err(format!(
-                "'{}' works once every member of the cluster runs a version that knows it: upgrade \
-                 the others, and start those that are stopped",
+                "'{}' is unavailable until every member of the cluster runs a version that \
+                 supports it: upgrade the other members, and start any that are stopped",
                 if spec.format > self.format() { spec } else { spec.asked_for(args) }
                     .name
                     .to_ascii_lowercase()
             ))));
         }
         if self.format() < ROLES_FORMAT && gives_a_role(spec, args) {
-            let text = "roles work once every member of the cluster runs a version that knows \
-                        them: upgrade the others, and start those that are stopped";
+            let text = "roles are unavailable until every member of the cluster runs a version \
+                that supports them: upgrade the other members, and start any that are stopped";
             return Some(Ok(Reply::err(text)));
         }
         if spec.may_wait(args) {

@@ -113,9 +113,9 @@ impl Replica {
         let members = configuration.members();
         self.divergence.told.retain(|node, _| members.contains(node));
         if self.is_outvoted(&configuration) {
-            let text = "this node's state differs from that of a majority at the same index, and \
-                it never answers from a state that may be wrong. Start it again: it then keeps its \
-                state aside and fetches the majority's";
+            let text = "this node's state differs from that of a majority at the same index, so \
+                the node stops instead of serving data that may be wrong. Restart the node: it \
+                then moves its state aside and fetches the majority's state";
             return self.end_over_state(Verdict::Outvoted, text);
         }
         let verdicts = self.divergence.verdicts(own, &configuration, self.scrub.finding(), now);

@@ -143,10 +143,10 @@ impl From<&EngineError> for Stop {
         match error {
             EngineError::Damage(_) => Self(format!(
                 "{error}. Restart the node: it then gives up its vote and fetches its state from \
-                 its peers (one that has none needs a backup: `quorate backup restore`)"
+                 its peers (if it has no peers, restore a backup with `quorate backup restore`)"
             )),
             EngineError::Io(_) | EngineError::Deferred(_) => {
-                Self(format!("{error}. Restart the node when the disk is well"))
+                Self(format!("{error}. Fix the disk, then restart the node"))
             }
         }
     }

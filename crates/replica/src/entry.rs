@@ -566,14 +566,14 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError>
         work.add(Work::of(&part, 0));
         let once = matches!(part, Part::Once { .. });
         if named && once {
-            return Err(parts.wrong("a name for a name"));
+            return Err(parts.wrong("two consecutive idempotency keys"));
         }
         match part {
             Part::Command(command) if !command.fits() => {
-                return Err(parts.wrong("arguments do not fit the command"));
+                return Err(parts.wrong("invalid arguments for the command"));
             }
             Part::Transaction { commands, .. } if !commands.iter().all(Command::fits) => {
-                return Err(parts.wrong("arguments do not fit the command"));
+                return Err(parts.wrong("invalid arguments for the command"));
             }
             Part::Command(_) | Part::Transaction { .. } => answers += 1,
             Part::Once { .. } => {}
@@ -581,12 +581,16 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError>
             | Part::Housekeep { .. }
             | Part::Tried { .. }
             | Part::Attempt { .. } => {
-                return Err(parts.wrong("a part that members do not forward"));
+                return Err(parts.wrong("this kind of entry part must not be forwarded"));
             }
         }
         named = once;
     }
-    if named { Err(parts.wrong("a name for nothing")) } else { Ok((answers, work)) }
+    if named {
+        Err(parts.wrong("an idempotency key without a command"))
+    } else {
+        Ok((answers, work))
+    }
 }
 
 /// Checks a blocked command from a member, and returns it with the spans of its arguments.
@@ -601,7 +605,7 @@ pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(Parts<'_>, Command), EntryE
         {
             Ok((parts, command))
         }
-        _ => Err(parts.wrong("no command that waits")),
+        _ => Err(parts.wrong("expected a single blocking write command")),
     }
 }
 
@@ -614,7 +618,7 @@ pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryError> {
         Some(Part::Command(command)) if reads(&command) => {}
         Some(Part::Transaction { watches, commands })
             if watches.is_empty() && commands.iter().all(reads) => {}
-        _ => return Err(parts.wrong("no read")),
+        _ => return Err(parts.wrong("expected a read command")),
     }
     if parts.is_at_end() { Ok(()) } else { Err(parts.wrong("more than one read")) }
 }

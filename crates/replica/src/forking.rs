@@ -13,7 +13,7 @@ use crate::replica::Replica;
 use crate::split::{SPLIT_NOTE, Stage};
 
 fn stop_for_fork(error: &GroupError) -> Stop {
-    Stop(format!("this learner of a split can't fork: {error}"))
+    Stop(format!("this replica failed to become a member of the new shard during a split: {error}"))
 }
 
 impl Local {

@@ -36,13 +36,13 @@ pub fn mismatch(format: u64, formats: Formats) -> Option<String> {
     let Formats { lowest, highest } = formats;
     if format > highest {
         Some(format!(
-            "the cluster writes format {format}, and this node's version knows formats up to \
-             {highest}: run a newer version"
+            "the cluster writes format {format}, but this node's version only supports formats \
+             up to {highest}: run a newer version"
         ))
     } else if format < lowest {
         Some(format!(
-            "the cluster writes format {format}, and this node's version needs {lowest} at least: \
-             first run a version that knows both on all members"
+            "the cluster writes format {format}, but this node's version requires at least \
+             format {lowest}: first run a version that supports both formats on all members"
         ))
     } else {
         None
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_format_is_known_from_the_lowest_to_the_highest() {
         let formats = Formats { lowest: 2, highest: 3 };
-        assert!(mismatch(1, formats).unwrap().contains("needs 2 at least"));
+        assert!(mismatch(1, formats).unwrap().contains("at least format 2"));
         assert_eq!((mismatch(2, formats), mismatch(3, formats)), (None, None));
         assert!(mismatch(4, formats).unwrap().contains("formats up to 3"));
     }

@@ -370,7 +370,7 @@ impl Local {
     /// The error of a follower whose disk is full.
     pub fn no_space(&self, what: &str) -> Error {
         let reason = format!(
-            "the disk of this node is full, so {what}; free space on it, or ask another node"
+            "the disk of this node is full, so {what}; free disk space, or use another node"
         );
         Error::NotApplied { reason: reason.into(), hint: self.leader_addr() }
     }

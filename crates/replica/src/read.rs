@@ -90,7 +90,9 @@ impl Reads {
         for waiter in batch.waiters.drain(..) {
             let start = parts.position();
             on.machine.hint(&mut parts);
-            let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
+            let part = parts.next().map_err(|error| {
+                Stop(format!("can't decode a read that this node encoded: {error}"))
+            })?;
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
             if let Err(error) = rights::check(keyspace, on.machine.catalog(), &parts, &part)

@@ -83,8 +83,8 @@ impl Replica {
                 Ok(Vec::new())
             }
             LogError::Purged { index, .. } => Err(Stop(format!(
-                "the segment of the log that holds entry {index} has vanished; the next start \
-                 fetches the state from the other members"
+                "the log segment that contains entry {index} has vanished from the disk; after a \
+                 restart, this node fetches its state from the other members"
             ))),
             error if error.is_damage() => Err(Stop(error.to_string())),
             error => {

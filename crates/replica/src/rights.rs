@@ -72,5 +72,7 @@ fn check_scope(catalog: &Catalog, scope: Scope) -> Result<(), Error> {
 /// The error for a part whose rights have changed.
 #[cold]
 pub(crate) fn changed() -> Error {
-    Error::not_applied("the rights of this user have changed meanwhile; send it again")
+    Error::not_applied(
+        "the user's permissions changed while the command was pending; retry the command",
+    )
 }

@@ -129,7 +129,8 @@ pub(crate) type Weighed = (Answer, Option<SharedLoad>);
 /// Why there is no space on `scale` for an answer of this size. An answer that is too large by
 /// itself is left for the protocol to refuse, because a retry would not help.
 fn refusal_on(scale: &SharedScale, bytes: usize) -> Option<Error> {
-    let reason = "answers that clients have not taken fill the memory which this node has for them";
+    let reason =
+        "this node has reached its memory limit for replies that clients have not read yet";
     let held = scale.bytes();
     (held > 0 && held + bytes as u64 > UNREAD_BYTES_MAX as u64)
         .then(|| Error::Overloaded { reason: reason.into() })
@@ -615,7 +616,7 @@ impl Waiter {
     pub(crate) fn refusal(&self, reply: &Reply) -> Option<Error> {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
-            return Some(Error::not_applied("its session has ended"));
+            return Some(Error::not_applied("the client's session has ended"));
         }
         refusal_on(state.scale_of(reply)?, self.weight_of(reply))
     }
@@ -631,7 +632,7 @@ impl Waiter {
         let answer = match answer {
             // A read changes nothing, whatever happens to the writes around it.
             Err(Error::Unknown { .. }) if !self.kind.is_write() => Err(Error::not_applied(
-                "this read was to be answered among writes whose outcome is unknown; repeat it",
+                "this read was pipelined with writes whose outcome is unknown; retry the read",
             )),
             answer => answer,
         };
@@ -684,7 +685,7 @@ impl Drop for Waiter {
         if self.answered {
             return;
         }
-        let reason = "this node stopped before it had the answer";
+        let reason = "this node stopped before the command's result was known";
         let error =
             if self.kind.is_write() { Error::unknown(reason) } else { Error::not_applied(reason) };
         // Nothing is left that would execute the commands held after it.

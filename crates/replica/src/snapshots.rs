@@ -154,7 +154,7 @@ impl Durability {
         }
         let Some(present) = on.present_mark().filter(|present| present.index >= mark.index) else {
             return Err(format!(
-                "the state is at {}, the snapshot at {}",
+                "the state is at log index {}, but the snapshot requires index {}",
                 on.applied(),
                 mark.index
             ));

@@ -219,7 +219,7 @@ impl Tickets {
         let patience = on.settings.pace.outlasting_election(VERDICT_TIME);
         for ticket in self.clients.unconfirmed(now, patience) {
             let unknown =
-                "no leader has said in time whether something was removed for this client";
+                "no leader confirmed in time whether this blocking command consumed an element";
             self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
         }
         self.ask_for_call(on);
@@ -316,8 +316,8 @@ impl Tickets {
     /// A snapshot has skipped entries, so the outcome of attempts in them is unknown.
     pub(crate) fn snapshot_installed(&mut self, on: &mut Local) {
         for ticket in self.clients.told() {
-            let unknown =
-                "this node fell behind and skipped what may have been removed for this client";
+            let unknown = "this node fell behind and caught up from a snapshot, so it can't \
+                tell whether this blocking command consumed an element";
             self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
         }
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::id::{GroupId, Index};
 
 /// What an operator should do about damage. One text, so that all such errors give the same advice.
-const REFETCH: &str = "Acknowledged entries may be missing, so this log is not used. In a cluster: \
-    move the directory away and let this node fetch its state from its peers, without a vote until \
-    then. A node that is alone: restore a backup";
+const REFETCH: &str = "Acknowledged entries may be missing, so the node does not use this log. \
+    In a cluster, move the directory aside and let this node fetch its state from its peers; the \
+    node does not vote until it has done so. For a single node, restore a backup";
 
 /// Why the log can't be opened or read.
 #[derive(Debug, thiserror::Error)]
@@ -35,14 +35,17 @@ pub enum LogError {
         what: String,
     },
     /// A file that the manifest names does not exist.
-    #[error("{} is gone, but the manifest names it. {REFETCH}", .file.display())]
+    #[error("{} is listed in the log's manifest but does not exist. {REFETCH}", .file.display())]
     Vanished {
         /// The file.
         file: PathBuf,
     },
     /// Another version of Quorate has written the file.
-    #[error("{} has format {found}, this binary reads {known}. Use the version that wrote \
-        it", .file.display())]
+    #[error(
+        "{} has format {found}, but this binary supports format {known}. Use the Quorate version \
+         that wrote the file",
+        .file.display()
+    )]
     Version {
         /// The file.
         file: PathBuf,
@@ -52,7 +55,7 @@ pub enum LogError {
         known: u32,
     },
     /// Another process has the log open.
-    #[error("{} is held by another process. Stop that one first", .file.display())]
+    #[error("{} is locked by another process. Stop that process first", .file.display())]
     Locked {
         /// The lock file.
         file: PathBuf,
@@ -111,7 +114,7 @@ impl<T> Context<T> for io::Result<T> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// Larger than [`super::Log::batch_bytes_max`]: it will never fit.
-    #[error("a batch of {bytes} bytes, {max} are allowed")]
+    #[error("the batch of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge {
         /// What the batch needs.
         bytes: u64,
@@ -119,7 +122,7 @@ pub enum SubmitError {
         max: u64,
     },
     /// Entries that don't continue the log: a bug in the caller.
-    #[error("group {group}: entry {index} does not continue the log")]
+    #[error("group {group}: entry {index} is out of sequence with the log")]
     Order {
         /// The group.
         group: GroupId,

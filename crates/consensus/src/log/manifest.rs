@@ -121,8 +121,8 @@ impl Manifest {
             return Ok(None);
         }
         let handle = disk.open(&file, OpenMode::Read).at("open manifest", &file)?;
-        if handle.len().at("measure manifest", &file)? != 2 * SLOT_BYTES as u64 {
-            return Err(LogError::damage(&file, 0u64, "the manifest has another size"));
+        if handle.len().at("read manifest size", &file)? != 2 * SLOT_BYTES as u64 {
+            return Err(LogError::damage(&file, 0u64, "the manifest has an unexpected size"));
         }
         drop(handle);
         let bytes = disk::read_file(disk, &file).at("read manifest", &file)?;
@@ -136,7 +136,11 @@ impl Manifest {
         }
         match best {
             Some(best) => Ok(Some(best)),
-            None => Err(LogError::damage(&file, 0u64, "no slot of the manifest is valid")),
+            None => Err(LogError::damage(
+                &file,
+                0u64,
+                "both copies of the segment list in the manifest are invalid",
+            )),
         }
     }
 

@@ -278,7 +278,11 @@ impl WriteQueue {
             Poll::Pending => return false,
             Poll::Ready(Some(answer)) => answer,
             Poll::Ready(None) => {
-                self.close(WriteFailure::new("write", &self.dir, "the log's thread has ended"));
+                self.close(WriteFailure::new(
+                    "write",
+                    &self.dir,
+                    "the log's worker thread has exited",
+                ));
                 return true;
             }
         };
@@ -325,7 +329,11 @@ impl WriteQueue {
             }
             None => {
                 self.files = FilesState::Gone;
-                self.close(WriteFailure::new("keep", &self.dir, "the log's thread has ended"));
+                self.close(WriteFailure::new(
+                    "keep",
+                    &self.dir,
+                    "the log's worker thread has exited",
+                ));
             }
         }
         true

@@ -80,7 +80,7 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, 
     let path = dir.join(MANIFEST);
     let file = disk.open(&path, OpenMode::Write).at("open manifest", &path)?;
     let ballast = Ballast::find(Arc::clone(&env.disk), dir, config.reserve_bytes);
-    let ballast = ballast.at("look for ballast", dir)?;
+    let ballast = ballast.at("look for the ballast file, which reserves disk space", dir)?;
     let named = manifest.segments.iter().map(|segment| segment.id);
     let next_id = named.chain(ids).max().unwrap_or(0).saturating_add(1);
     let (sealed, open) =
@@ -151,7 +151,7 @@ impl Recovery<'_> {
         for name in self.sealed.clone() {
             let walk = self.walk(&name)?;
             if Some(walk.stop) != name.end {
-                let what = "a record that was durable is not valid any more";
+                let what = "a record that had been synced to disk is no longer valid";
                 return Err(LogError::damage(&self.path(name.id), walk.stop, what));
             }
             self.durable = Position { segment: name.id, offset: walk.stop };
@@ -191,7 +191,7 @@ impl Recovery<'_> {
         name.check(&path, bytes)?;
         let size = bytes.len() as u64;
         if size < u64::from(name.end.unwrap_or(name.bytes)) || size > u64::from(name.bytes) {
-            return Err(LogError::damage(&path, size, "the file has another size"));
+            return Err(LogError::damage(&path, size, "the file size does not match the manifest"));
         }
         Ok(Walk::new(bytes, name.start(), name.end))
     }
@@ -264,7 +264,7 @@ impl Recovery<'_> {
                 walk.stop == offset || walk.records.iter().any(|record| record.offset == offset)
             });
         if !boundary {
-            let what = "a durable mark points into the middle of a record";
+            let what = "the recorded end of the synced data is in the middle of a record";
             return Err(LogError::damage(
                 &self.path(self.durable.segment),
                 self.durable.offset,
@@ -336,7 +336,7 @@ impl Recovery<'_> {
         }
         // Not damage: all old copies are still there, and the next start tries again.
         Err(LogError::Io {
-            action: "read back what was written (the device has not kept it)",
+            action: "verify written data (the device returned different bytes)",
             file: segment.path.clone(),
             source: std::io::ErrorKind::InvalidData.into(),
         })

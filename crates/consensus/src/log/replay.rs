@@ -39,7 +39,7 @@ impl Replay {
         match header.kind {
             RecordKind::Entry => {
                 if header.index <= group.state.purged.0 {
-                    return Err("an entry below the purge point");
+                    return Err("the entry's index is in the already purged part of the log");
                 }
                 if header.index > group.next() {
                     return Err("entries are missing before this one");
@@ -63,7 +63,7 @@ impl Replay {
             }
             RecordKind::State => match record.state {
                 Some(state) => group.adopt(state, sink),
-                None => return Err("a state without data"),
+                None => return Err("a group state record contains no data"),
             },
             RecordKind::Settled => group.state.doubt = None,
             RecordKind::End => {}
@@ -79,8 +79,8 @@ impl Replay {
                 let (first, next) = (group.first(), group.next());
                 let (purged, last) = (state.purged.0, state.last);
                 return Err(format!(
-                    "group {id} has the entries {first}..{next}, but should have all behind \
-                     {purged} up to {last}"
+                    "group {id} has the entries {first}..{next}, but should have all entries \
+                     after {purged} up to {last}"
                 ));
             }
         }

@@ -102,7 +102,7 @@ pub(super) fn classify_end(walks: &[Walk], durable: Position) -> Result<Vec<Verd
     for (i, walk) in walks.iter().enumerate() {
         let at = Position { segment: walk.segment, offset: walk.stop };
         if at < durable && (i >= last || durable.segment == walk.segment) {
-            let what = "a record that was durable is not valid any more";
+            let what = "a record that had been synced to disk is no longer valid";
             return Err(Damage { at, what });
         }
         if i < last {

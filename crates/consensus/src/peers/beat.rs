@@ -91,7 +91,7 @@ impl Beat {
             let stretch = u32::from(self.stretches.0.min(self.stretches.1));
             self.silent += 1;
             if self.silent >= SILENT_BEATS_MAX * stretch {
-                let text = "nothing arrives from the other side any more";
+                let text = "the connection timed out because the peer stopped sending data";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
             }
             self.quiet = if std::mem::take(&mut self.spoken) { 0 } else { self.quiet + 1 };

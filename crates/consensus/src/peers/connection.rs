@@ -120,7 +120,10 @@ impl Connection {
                 return Ok(None);
             };
             if read == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it was closed"));
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the peer closed the connection",
+                ));
             }
             self.turn_bytes += read;
             self.beat.iter_mut().for_each(Beat::heard);

@@ -116,8 +116,10 @@ async fn dial_any(
     if let [addr] = &addrs[..] {
         return dial_one(env, secret, addr, hello).await;
     }
-    let mut failure =
-        DialError::Io(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    let mut failure = DialError::Io(io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name does not resolve to any address",
+    ));
     for addr in &addrs {
         // An address that does not answer must not use up the time of the others.
         let one = within(env, ONE_OF_SEVERAL_TIME, dial_one(env, secret, addr, hello)).await;
@@ -190,7 +192,9 @@ async fn shake(
     match verdict.split_first() {
         Some((1, _)) => Ok(Dialled { welcome, stream, is_encrypted: offer.is_some() }),
         Some((_, reason)) => Err(DialError::Refused(String::from_utf8_lossy(reason).into_owned())),
-        None => Err(DialError::Stranger("no verdict".to_owned())),
+        None => Err(DialError::Stranger(
+            "the peer neither accepted nor rejected the handshake".to_owned(),
+        )),
     }
 }
 
@@ -208,11 +212,13 @@ fn answer(
     // The secret that fits the acceptor's proof is the one that it will accept from us.
     let shared =
         secret.accepted().find(|it| it.verify(ACCEPTOR, &said, proof)).ok_or_else(|| {
-            let text = "the other side has another cluster secret: compare the two files";
+            let text =
+                "the peer has another cluster secret: compare the secret files of the two nodes";
             DialError::Stranger(text.to_owned())
         })?;
     if secret.cipher().is_some_and(|cipher| cipher.is_required()) {
-        let text = "it has no certificate, and this node requires one of other members: upgrade it";
+        let text = "the peer presented no certificate, but this node requires certificates from \
+            other members: upgrade the peer";
         return Err(DialError::Stranger(text.to_owned()));
     }
     Ok(shared.prove(DIALLER, &said))
@@ -246,9 +252,13 @@ async fn hear_welcome(
     match within(env, HANDSHAKE_TIME, heard).await {
         Some(Err(error)) if error.kind() != io::ErrorKind::InvalidData => Err(DialError::Io(error)),
         Some(Ok(heard)) => Ok(heard),
-        Some(Err(_)) => Err(DialError::Stranger("this is no Quorate node".to_owned())),
+        Some(Err(_)) => {
+            Err(DialError::Stranger("the server at this address is not a Quorate node".to_owned()))
+        }
         None => Err(DialError::Stranger(
-            "it accepts connections but sends nothing: is a Quorate node there?".to_owned(),
+            "the server at this address accepts connections but does not respond: is a Quorate \
+             node there?"
+                .to_owned(),
         )),
     }
 }

@@ -18,7 +18,10 @@ use super::secret::{ENCRYPTED_ACCEPTOR, ENCRYPTED_DIALLER};
 pub(super) type Messages<'a> = [&'a [u8]; 2];
 
 fn no_cipher() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "this node has nothing to encrypt with")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "encryption between members is not configured on this node",
+    )
 }
 
 /// Encrypts a connection that we have opened. The acceptor has offered to show `shown`.
@@ -39,8 +42,8 @@ pub(super) async fn dialled(
     match handshake.await {
         Ok((true, stream)) => Ok(stream),
         Ok((false, _)) => Err(DialError::Stranger(
-            "somebody between the two nodes intercepts the connection: the other side's proof is \
-             for another one"
+            "a third party intercepts the connection between the two nodes: the peer's \
+             authentication proof belongs to a different TLS connection"
                 .to_owned(),
         )),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {

@@ -189,7 +189,7 @@ pub(super) async fn read_frames(
             return Ok(());
         }
         if !admission.listens_to(&hello.info) {
-            return Err(io::Error::other("this node is no longer accepted"));
+            return Err(io::Error::other("the connecting node is no longer accepted as a peer"));
         }
         if inbox.is_replaced(source) {
             return Err(io::Error::other("the node has opened a newer connection"));

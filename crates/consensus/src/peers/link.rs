@@ -258,7 +258,7 @@ impl Pump {
                 Poll::Pending => return Ok(()),
             }
             if self.deframer.take(&mut self.beats) != Ok(None) || self.beats.len() > heard.len() {
-                let text = "the accepting side sent something unexpected";
+                let text = "the peer that accepted the connection sent unexpected data";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             self.beat.heard();

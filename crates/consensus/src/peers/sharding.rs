@@ -118,13 +118,15 @@ impl Sharding {
         let (own, other) = (self.called(), other.called());
         match (own, other) {
             (Self::Unsupported, Self::Root { .. }) => Some(
-                "the cluster has shards, and a node inside of a program can't run them: use \
-                 `quorate serve`"
+                "the cluster has shards, and a sharded cluster does not support embedded nodes: \
+                 use `quorate serve`"
                     .to_owned(),
             ),
             (Self::Shard { .. }, _) | (_, Self::Shard { .. }) if own != other => {
                 let shard = self.shard().max(other.shard());
-                Some(format!("only one of the two machines is in this cluster's shard {shard}"))
+                Some(format!(
+                    "only one of the two nodes is a member of shard {shard} of this cluster"
+                ))
             }
             _ => None,
         }

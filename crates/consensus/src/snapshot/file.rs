@@ -46,7 +46,10 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// Another version has written the file.
-    #[error("{file}: format {found}, this version knows {FORMAT}; use the version that wrote it")]
+    #[error(
+        "{file}: the snapshot has format {found}, but this version supports format {FORMAT}; use \
+         the version that wrote it"
+    )]
     Version {
         /// Which file.
         file: String,

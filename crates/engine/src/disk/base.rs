@@ -135,7 +135,7 @@ pub(super) fn told(error: lsm_tree::Error) -> EngineError {
             ) =>
         {
             EngineError::Damage(format!(
-                "a file of the disk engine is missing or cut off ({error})"
+                "a file of the disk engine is missing or truncated ({error})"
             ))
         }
         lsm_tree::Error::Io(error) => EngineError::Io(error),
@@ -146,9 +146,9 @@ pub(super) fn told(error: lsm_tree::Error) -> EngineError {
             damage("a file of the disk engine is missing or unreadable")
         }
         lsm_tree::Error::InvalidHeader(part) => {
-            EngineError::Damage(format!("a file of the disk engine has wrong bytes ({part})"))
+            EngineError::Damage(format!("a file of the disk engine is corrupt ({part})"))
         }
-        _ => damage("a file of the disk engine has wrong bytes"),
+        _ => damage("a file of the disk engine is corrupt"),
     }
 }
 
@@ -220,7 +220,7 @@ impl Base {
             let meta = tree.get(META, SeqNo::MAX).map_err(told)?;
             let meta = meta.map(|meta| Meta::decode(&meta)).transpose()?;
             if meta.is_none() && tree.table_count() > 0 {
-                return Err(damage("tables without a meta record"));
+                return Err(damage("the disk engine has table files but no metadata record"));
             }
             Ok((tree, meta.unwrap_or_default()))
         })
@@ -330,7 +330,8 @@ impl Base {
         call: impl FnOnce(&AnyTree) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         let tree = self.tree();
-        let closed = || EngineError::Io(std::io::Error::other("the tree is closed"));
+        let closed =
+            || EngineError::Io(std::io::Error::other("the disk engine's LSM tree is closed"));
         let tree = tree.as_ref().ok_or_else(closed)?;
         self.noting(|| call(tree))
     }

@@ -193,7 +193,9 @@ impl Opener {
         let mut newest: Option<DiskEngine> = None;
         for number in &census.whole {
             if !census.all.contains(number) {
-                return Err(damage("the files of a complete state are missing"));
+                return Err(damage(
+                    "the engine's state is marked as complete, but its files are missing",
+                ));
             }
             let mut engine = self.open_at(home(*number)?)?;
             if let Some(other) = &mut newest {

@@ -106,7 +106,10 @@ impl Home {
         let bytes = fs::read(home.mark())?;
         let body = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk::<4>);
         let note = body.filter(|(sum, note)| crc32c::crc32c(note).to_le_bytes() == **sum);
-        let note = note.ok_or_else(|| damage("the mark of a whole state"))?.1.to_vec();
+        let note = note
+            .ok_or_else(|| damage("the file that marks the engine's state as complete is corrupt"))?
+            .1
+            .to_vec();
         *home.lock_note() = note;
         Ok(home)
     }
@@ -287,7 +290,9 @@ pub(super) fn check_damage(dir: &Path) -> Result<(), EngineError> {
     match fs::read_to_string(dir.join(DAMAGED)) {
         Ok(what) => Err(EngineError::Damage(what)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(damage("noted as damaged")),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(damage("the engine's directory was marked as damaged earlier"))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -95,7 +95,7 @@ pub(super) fn long_value(key: &[u8], value: &[u8]) -> Vec<u8> {
 /// The key and value of a stored pair.
 pub(super) fn decode(tree_key: &[u8], value: Bytes) -> Result<(Vec<u8>, Bytes), EngineError> {
     let key = tree_key.get(1..).filter(|_| tree_key.first() == Some(&RECORD));
-    let key = key.ok_or_else(|| damage("a key of no known kind"))?;
+    let key = key.ok_or_else(|| damage("a stored key has an unknown type prefix"))?;
     if key.len() <= HEAD_BYTES {
         return Ok((key.to_vec(), value));
     }
@@ -112,7 +112,7 @@ pub(super) fn value_of(key: &[u8], stored: Bytes) -> Result<Bytes, EngineError> 
     }
     let (rest, value) = split_long(stored)?;
     if key.get(HEAD_BYTES..) != Some(&rest[..]) {
-        return Err(damage("a long key's record holds another key"));
+        return Err(damage("the record of a long key contains a different key"));
     }
     Ok(value)
 }
@@ -144,9 +144,11 @@ impl Meta {
         match bytes {
             [1, applied @ ..] => {
                 let applied = applied.try_into().map(u64::from_le_bytes);
-                applied.map(|applied| Self { applied }).map_err(|_| damage("the meta record"))
+                applied
+                    .map(|applied| Self { applied })
+                    .map_err(|_| damage("the engine's metadata record is corrupt"))
             }
-            _ => Err(damage("the meta record has an unknown version")),
+            _ => Err(damage("the engine's metadata record has an unknown version")),
         }
     }
 }

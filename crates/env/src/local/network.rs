@@ -124,7 +124,8 @@ struct LocalListener {
 }
 
 fn split(addr: &str) -> io::Result<(&str, u16)> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "not an address: name:port");
+    let invalid =
+        || io::Error::new(io::ErrorKind::InvalidInput, "not an address: expected name:port");
     let (name, port) = addr.rsplit_once(':').ok_or_else(invalid)?;
     let port = port.parse().map_err(|_| invalid())?;
     if name.is_empty() { Err(invalid()) } else { Ok((name, port)) }

@@ -35,7 +35,10 @@ pub(super) struct RealStream(pub(super) TcpStream);
 impl Net for RealNet {
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         use std::net::ToSocketAddrs as _;
-        let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+        let mut failure = io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the host name does not resolve to any address",
+        );
         for addr in addr.to_socket_addrs()? {
             match bind(addr) {
                 Ok(listener) => return Ok(Box::new(RealListener(listener))),

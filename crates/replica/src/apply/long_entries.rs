@@ -111,8 +111,8 @@ impl KeptAnswers {
                 *reply = Reply::Nil;
             } else if !self.keeps(reply) {
                 told = Told::Answer(Err(Error::unknown(
-                    "this was executed, but the node has no memory for its reply in addition to \
-                     those of other commands; take less at a time",
+                    "the command was executed, but its reply was discarded because the node has \
+                     reached its memory limit for replies; request less data at a time",
                 )));
             }
         }

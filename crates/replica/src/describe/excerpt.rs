@@ -68,7 +68,7 @@ fn entry(logged: &LogEntry, names: &BTreeMap<NodeId, String>) -> Entry {
         if add_commands(&mut entry, &logged.data).is_none() {
             entry.text = Some(unreadable());
         } else if entry.commands.is_empty() {
-            entry.text = Some("the time advances, and what has expired is removed".to_owned());
+            entry.text = Some("the cluster time advances, and expired data is removed".to_owned());
         }
     }
     entry

@@ -14,8 +14,9 @@ use quorate_env::{Disk, Mono};
 pub const FRESH: Duration = Duration::from_secs(5);
 
 pub(super) const DISPUTED: &str = "this node's state differs from another member's at the same \
-    index, and no majority agrees on one. It answers nobody until a majority agrees with it; if \
-    none can, remove the member that you trust less (`quorate member remove NAME`)";
+    index, and neither state has a majority. This node rejects client requests until a majority \
+    agrees with its state; if that is impossible, remove the member that you trust less \
+    (`quorate member remove NAME`)";
 
 /// The file of the verdict.
 const FILE: &str = "differs";

@@ -29,7 +29,8 @@ impl Local {
                     return Ok(true);
                 }
                 Err(Error::not_applied(format!(
-                    "this node has not heard of a leader for {} ms, {} ms are allowed",
+                    "this node has had no contact with a leader for {} ms, which exceeds the \
+                     maximum staleness of {} ms",
                     age.as_millis(),
                     max.as_millis()
                 )))

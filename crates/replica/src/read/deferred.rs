@@ -221,8 +221,8 @@ impl DeferredReads {
         }
         let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
         while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
-            let reason = "reads of very many elements wait for one another, and this one has \
-                waited for too long";
+            let reason = "this read timed out in the queue for very large reads, which run one \
+                at a time; retry later";
             on.free(Box::new(read.view));
             on.answer_all(read.batch.waiters, &Error::Overloaded { reason: reason.into() });
         }
@@ -302,7 +302,7 @@ impl Reads {
 }
 
 fn takes_too_long() -> Error {
-    Error::not_applied("this read takes too long; ask for less at a time")
+    Error::not_applied("this read takes too long; ask for less data per request")
 }
 
 /// On a lane: answers the reads in `bytes`, as far as `budget` allows.

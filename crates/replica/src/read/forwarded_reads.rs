@@ -84,8 +84,10 @@ impl ForwardedReads {
         let limit = on.settings.patience / 3;
         self.take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
         let Some(limit) = now.0.checked_sub(on.patience()) else { return };
-        let error =
-            on.no_space("it has fallen behind the leader, and the leader did not answer for it");
+        let error = on.no_space(
+            "the node has fallen behind and must forward reads to the leader, which did not \
+                 respond in time",
+        );
         let overdue = self.take_overdue(Mono(limit));
         on.answer_all(overdue, &error);
     }
@@ -228,11 +230,13 @@ impl Reads {
             Err(error) => {
                 let member = on.name_of(from);
                 tracing::warn!(member, from = from.0, %error, "malformed read from a member");
-                Some(Error::not_applied("the leader can't read what was passed to it"))
+                Some(Error::not_applied(
+                    "the leader can't decode the read that was forwarded to it",
+                ))
             }
-            Ok(()) if of_member >= TAKEN_MAX => {
-                Some(Error::Overloaded { reason: "the leader has too much to do".into() })
-            }
+            Ok(()) if of_member >= TAKEN_MAX => Some(Error::Overloaded {
+                reason: "the leader has too many forwarded reads in progress; retry later".into(),
+            }),
             Ok(()) => failure,
         };
         if let Some(error) = refusal {
@@ -277,8 +281,9 @@ impl Reads {
         answer: Bytes,
     ) {
         let Some(sent) = self.forwarded.sent.remove(&number) else { return };
-        let answer = decode_answer(answer)
-            .unwrap_or_else(|_| Err(Error::not_applied("the leader's answer can't be read")));
+        let answer = decode_answer(answer).unwrap_or_else(|_| {
+            Err(Error::not_applied("this node can't decode the leader's reply to a forwarded read"))
+        });
         self.served += 1;
         // The session's later reads must not see an older state than this answer.
         sent.passed.waiter.passed_at(index.0);
@@ -300,8 +305,8 @@ fn encode_answer(answer: &Answer) -> Bytes {
         Ok(reply) => {
             out.push(0);
             if !reply_codec::encode(reply, &mut out, ANSWER_BYTES_MAX) {
-                let text = "the answer is too large to be passed on by a node whose disk is full; \
-                    ask the leader";
+                let text = "this node forwards reads because its disk is full, and the reply is \
+                    too large to forward; ask the leader directly";
                 out.clear();
                 failure::encode(&Error::not_applied(text), &mut out);
             }

@@ -33,6 +33,8 @@ pub(crate) fn outcome_of(
             }
             Ok(Read::Reply(Reply::Array(replies)))
         }
-        _ => Err(EngineError::Io(std::io::Error::other("a write among the reads"))),
+        _ => Err(EngineError::Io(std::io::Error::other(
+            "a read-only request contains a write command",
+        ))),
     }
 }

@@ -193,7 +193,9 @@ fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<ReadBatch, Stop>
     let (mut parts, mut spared) = (Parts::bare(&bytes, Vec::new()), ReadBatch::default());
     for mut waiter in waiters {
         let start = parts.position();
-        let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
+        let part = parts.next().map_err(|error| {
+            Stop(format!("can't decode a read that this node encoded: {error}"))
+        })?;
         let batch = if !waiter.follows_held_back() && part.is_some_and(|it| set.spares(&parts, &it))
         {
             waiter.sees(waiting.index.0);

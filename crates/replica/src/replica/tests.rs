@@ -80,7 +80,7 @@ fn blocking_commands_that_come_together_do_not_exceed_the_memory_for_them() {
         world.submit(words.clone());
     }
     world.settle();
-    let refused = world.shown.matches("commands that wait fill the memory").count();
+    let refused = world.shown.matches("memory limit for blocked commands").count();
     assert_eq!(refused, 2, "{}", world.shown);
 }
 

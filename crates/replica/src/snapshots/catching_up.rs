@@ -217,8 +217,8 @@ impl Member {
         } else if written - taken >= LOST_BYTES_MIN {
             let [taken, written] = [taken, written].map(|it| size::rounded(it / time.as_secs()));
             let why = format!(
-                "it takes {taken} a second, but {written} are written. Give it a faster link or \
-                 disk, or write less"
+                "the member receives {taken} per second, but clients write {written} per second. \
+                 Give the member a faster network link or disk, or reduce the write rate"
             );
             (self.since, self.too_slow) = (sample, Some(why));
         }
@@ -235,13 +235,18 @@ impl Member {
         let is_there = on.is_reachable(node);
         let lacks_snapshot = is_there && !on.group()?.reaches_back_to(self.needs_after);
         let unmade = durability.failure().filter(|_| lacks_snapshot).map(|error| {
-            format!("the leader can't make a snapshot for it ({error}). Look at the leader's disk")
+            format!(
+                "the leader can't create a snapshot for the member ({error}). Check the leader's \
+                 disk"
+            )
         });
         let stalled = (is_there && on.now().since(self.moved_at) >= STALLED_AFTER).then(|| {
             if on.disk_share.full_members.contains(&node) {
-                "its disk is full. Free space on it".to_owned()
+                "its disk is full. Free disk space on that node".to_owned()
             } else {
-                "it has taken nothing for a minute. Look at its disk and its log".to_owned()
+                "the member has made no replication progress for a minute. Check its disk and \
+                 its log output"
+                    .to_owned()
             }
         });
         let failed = sender.failures.get(&node).and_then(|failure| failure.why.clone());
@@ -254,11 +259,11 @@ impl Member {
 fn no_space(on: &Local) -> String {
     let (bytes_max, entries_max) = on.log_kept_max();
     let is_limited = on.settings.max_memory_bytes < u64::MAX;
-    let memory = is_limited.then(|| format!(", and its memory for {entries_max} entries"));
+    let memory = is_limited.then(|| format!(", and its memory limit allows {entries_max} entries"));
     format!(
-        "the leader could not keep the log that was written meanwhile, and begins again with a \
-         snapshot: its disk has space for {}{}. Give the leader more space, make the link faster, \
-         or write less",
+        "the leader could not keep the log entries that the member still needs, and is starting \
+         over with a snapshot: the leader's disk has space for {} of log{}. Give the leader more \
+         space, use a faster network link, or reduce the write rate",
         size::rounded(bytes_max),
         memory.unwrap_or_default()
     )

@@ -125,7 +125,10 @@ impl Loading {
         let keyspace = restore.finish().and_then(|keyspace| Ok(misread(keyspace, mark.index)?));
         let keyspace = keyspace.map_err(|error| malformed(file.clone(), error))?;
         if keyspace.applied() != mark.index.0 {
-            return Err(malformed(file, RestoreError::Malformed("content and header disagree")));
+            return Err(malformed(
+                file,
+                RestoreError::Malformed("the snapshot's content does not match its header"),
+            ));
         }
         Ok(Restored { mark, keyspace, bytes: reader.total_bytes()? })
     }

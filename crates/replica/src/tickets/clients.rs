@@ -111,10 +111,10 @@ impl Clients {
     pub(crate) fn refusal(&self, bytes: usize, keys: usize) -> Option<Answer> {
         let bytes = weight(bytes, keys);
         if bytes > ONE_BYTES_MAX {
-            let text = "a command can't wait for so many keys; name fewer";
+            let text = "a blocking command can't wait for so many keys; specify fewer keys";
             return Some(Ok(Reply::err(text)));
         }
-        let reason = "commands that wait fill the memory which this node has for them";
+        let reason = "this node has reached its memory limit for blocked commands";
         let is_full = self.scale.bytes() + bytes as u64 > BYTES_MAX as u64;
         is_full.then(|| Err(Error::Overloaded { reason: reason.into() }))
     }

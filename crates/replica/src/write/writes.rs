@@ -18,7 +18,7 @@ use crate::write::batch::{Batch, Forwarded, Lost, Sent, Writes};
 /// deletions.
 pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
 const SILENT: &str = quorate_api::error::LEADER_SILENT;
-const BROKEN: &str = "the way to the leader broke; retry";
+const BROKEN: &str = "the connection to the leader was interrupted; retry";
 
 impl Writes {
     /// On each tick: refuses the writes that wait for a script, if it `ran` for too long.
@@ -80,7 +80,10 @@ impl Writes {
 
     /// Fails the writes whose entries a snapshot has skipped: their answers are unknown.
     pub(crate) fn skipped_by_snapshot(&mut self, on: &mut Local) {
-        let unknown = Error::unknown("this node fell behind and skipped the entry's answer");
+        let unknown = Error::unknown(
+            "this node fell behind and caught up from a snapshot, so it does not know the result \
+             of this write",
+        );
         let sent = self.take_sent(|_| true).into_iter().map(|(_, sent)| sent.batch.into());
         answer_lost(on, sent.chain(self.proposed.drain(..).map(Lost::from)), &unknown);
     }
@@ -110,13 +113,13 @@ impl Writes {
         };
         if on.lacks_space() {
             // A write is answered when it is applied here, and this node applies nothing.
-            let error = on.no_space("it can't see what becomes of a write");
+            let error = on.no_space("the node can't apply writes or report their results");
             return self.refuse_open(on, &error);
         }
         if on.is_short_of_space() {
             let growing = self.take_growing();
             if !growing.is_empty() {
-                let error = on.no_space("it takes nothing that may grow the data");
+                let error = on.no_space("the node rejects writes that may increase the data size");
                 answer_lost(on, growing, &error);
                 return true;
             }
@@ -200,7 +203,9 @@ impl Writes {
                 full
             }
             Refusal::Script => Error::busy(),
-            Refusal::Busy => Error::Overloaded { reason: "the leader has too much to do".into() },
+            Refusal::Busy => Error::Overloaded {
+                reason: "the leader is too busy to accept this write; retry later".into(),
+            },
             Refusal::TooLarge => Error::not_applied(ProposeError::TooLarge.to_string()),
             Refusal::Unusable => Error::not_applied(BROKEN),
         };
@@ -210,7 +215,7 @@ impl Writes {
     /// An entry of `term` is applied, so no entry of an older term can follow. Older batches that
     /// were not applied never will be.
     pub(crate) fn settle_older_than(&mut self, on: &mut Local, term: Term) {
-        let error = Error::not_applied("another node took the lead before this was replicated");
+        let error = Error::not_applied("leadership changed before this write was committed");
         let proposed = &mut self.proposed;
         let lost = std::iter::from_fn(|| proposed.pop_front_if(|first| first.term < term));
 
@@ -247,7 +252,7 @@ impl Writes {
             for proposed in &mut self.proposed {
                 lost.append(&mut proposed.waiters);
             }
-            on.answer_all(lost, &Error::not_applied("another node took the lead"));
+            on.answer_all(lost, &Error::not_applied("leadership moved to another node"));
         }
         refuse(on, self.take_inbound(), Refusal::NotLeader);
     }
@@ -278,7 +283,8 @@ impl Writes {
             }
         }
         let unknown = Error::unknown(
-            "no majority confirmed this write in time; it may have been applied, or may yet be",
+            "no majority confirmed this write in time; it may have been applied, or may still be \
+             applied later",
         );
         let unknown = if planted::is(Planted::TimeoutIsNotApplied) {
             Error::not_applied("no majority confirmed this write in time")
@@ -340,10 +346,10 @@ pub(crate) fn refuse(on: &Local, batches: Vec<Forwarded>, why: Refusal) {
 /// up.
 fn too_much(on: &Local) -> Error {
     let reason = if on.log.borrow().is_short_of_files() {
-        "the leader has too many files open to go on with its log; close connections, or raise \
-             the limit"
+        "the leader can't write its log because it has too many files open; close connections, \
+         or raise the open file limit"
     } else {
-        "the leader did not get to this write in time; send fewer at a time, and retry later"
+        "this write timed out in the leader's queue; send fewer concurrent writes, and retry later"
     };
     Error::Overloaded { reason: reason.into() }
 }

@@ -89,7 +89,7 @@ impl SnapshotReader {
 
     fn read_u32(&mut self) -> Result<u32, SnapshotError> {
         let bytes = self.read(4)?;
-        let array = <[u8; 4]>::try_from(&*bytes).map_err(|_| self.damage("short number"))?;
+        let array = <[u8; 4]>::try_from(&*bytes).map_err(|_| self.damage("truncated number"))?;
         Ok(u32::from_le_bytes(array))
     }
 
@@ -103,7 +103,7 @@ impl SnapshotReader {
         if crc32c::crc32c(&header) == sum {
             Ok(header)
         } else {
-            Err(self.damage("header checksum"))
+            Err(self.damage("header checksum mismatch"))
         }
     }
 
@@ -117,7 +117,7 @@ impl SnapshotReader {
             // Later formats include their number in the checksum. So a header with a valid checksum
             // of our format is ours, and only the number is damaged.
             return Err(match header {
-                Ok(_) => self.damage("format number"),
+                Ok(_) => self.damage("invalid format number"),
                 Err(_) => SnapshotError::Version { file: self.name.clone(), found },
             });
         }
@@ -130,9 +130,9 @@ impl SnapshotReader {
             reader.end()?;
             Ok((group, SnapshotMark { index, term, configuration }))
         };
-        let (of, mark) = parse().map_err(|_| self.damage("header content"))?;
+        let (of, mark) = parse().map_err(|_| self.damage("invalid header content"))?;
         if of != group.0 {
-            return Err(self.damage("it belongs to another group"));
+            return Err(self.damage("the snapshot belongs to another group"));
         }
         self.mark = mark;
         Ok(())
@@ -158,7 +158,7 @@ impl SnapshotReader {
         }
         let chunk = self.read(len)?;
         if chunk_sum(self.chunks, &chunk) != sum {
-            return Err(self.damage("chunk checksum"));
+            return Err(self.damage("chunk checksum mismatch"));
         }
         self.chunks += 1;
         self.bytes += len as u64;
@@ -200,7 +200,7 @@ impl PieceReader {
             } else if is_last {
                 break;
             } else {
-                return Err(self.reader.damage("goes on behind its end"));
+                return Err(self.reader.damage("unexpected data after the end of the snapshot"));
             }
         }
         Ok(())

@@ -20,8 +20,8 @@ pub(super) fn guarded<T>(call: impl FnOnce() -> Result<T, EngineError>) -> Resul
             .downcast_ref::<String>()
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
-            .unwrap_or("no text");
-        Err(EngineError::Damage(format!("a file of the disk engine makes no sense ({what})")))
+            .unwrap_or("no panic message");
+        Err(EngineError::Damage(format!("a file of the disk engine can't be parsed ({what})")))
     })
 }
 

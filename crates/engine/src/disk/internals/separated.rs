@@ -74,7 +74,8 @@ impl Separated {
             return Ok(file);
         }
         let known = self.files.get(&number);
-        let known = known.ok_or(Error::InvalidHeader("a value in a file that is not there"))?;
+        let known = known
+            .ok_or(Error::InvalidHeader("a record refers to a value file that does not exist"))?;
         let file = Arc::new(File::open(known.path())?);
         if let Some(open) = open {
             open.insert_for_blob_file(id, Arc::clone(&file));
@@ -94,7 +95,7 @@ fn place_for<T: Decode>(
 
 /// The value in `record`. Fails when the record is damaged or belongs to another key.
 fn value_of(key: &[u8], record: &Bytes) -> lsm_tree::Result<Bytes> {
-    let wrong = Error::InvalidHeader("a separated value");
+    let wrong = Error::InvalidHeader("a value in a value file is corrupt");
     let Some((magic, rest)) = record.split_first_chunk::<4>() else { return Err(wrong) };
     let Some((checksum, _)) = rest.split_first_chunk::<16>() else { return Err(wrong) };
     let Some(body) = record.get(HEADER_BYTES..) else { return Err(wrong) };

@@ -89,7 +89,7 @@ impl Contents {
 }
 
 fn damaged(what: &str, path: &Path) -> EngineError {
-    EngineError::Damage(format!("{what} in {}", path.display()))
+    EngineError::Damage(format!("{what} in {} is corrupt", path.display()))
 }
 
 /// Checks the state at `path` before the tree opens it. Files that a crash has left half written
@@ -180,7 +180,7 @@ fn check_manifest(path: &Path) -> Result<(), EngineError> {
         let (sum, rest) = rest.split_first_chunk::<16>()?;
         (rest == [0]).then_some((u64::from_le_bytes(*id), u128::from_le_bytes(*sum)))
     });
-    let (id, sum) = fields.ok_or_else(|| damage("the tree's file `current`"))?;
+    let (id, sum) = fields.ok_or_else(|| damage("the LSM tree's file `current` is corrupt"))?;
     let manifest = match fs::read(path.join(format!("v{id}"))) {
         Ok(manifest) => manifest,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

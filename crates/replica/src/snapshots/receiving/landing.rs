@@ -93,8 +93,9 @@ impl Site {
             loading.feed(&chunk)?;
             if loading.memory_bytes() > memory_max {
                 let why = format!(
-                    "the data take more than {} of memory, far beyond the member's max-memory. \
-                     Raise that, delete data, or replace this member by one with the disk engine",
+                    "the data needs more than {} of memory, far more than the member's \
+                     max-memory. Raise max-memory, delete data, or replace this member with one \
+                     that uses the disk engine",
                     size::rounded(memory_max)
                 );
                 return Err(NotTaken::of(why, None));
@@ -113,7 +114,13 @@ impl Site {
         memory_max: u64,
     ) -> Result<Box<Restored>, NotTaken> {
         let announced = |restored: Restored| {
-            let other = || NotTaken::of("not the snapshot that was announced".to_owned(), None);
+            let other = || {
+                NotTaken::of(
+                    "the received snapshot differs from the one that the sender announced"
+                        .to_owned(),
+                    None,
+                )
+            };
             (restored.mark.index == index).then(|| Box::new(restored)).ok_or_else(other)
         };
         match landing {
