@@ -13,10 +13,11 @@ pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
     }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
-            let (host, rest) = rest.split_once(']').ok_or("a bracket is missing")?;
+            let (host, rest) =
+                rest.split_once(']').ok_or("the closing bracket of the IPv6 address is missing")?;
             let port = rest.strip_prefix(':');
             if port.is_none() && !rest.is_empty() {
-                return Err("something other than a port follows the bracket".to_owned());
+                return Err("only a port may follow the closing bracket".to_owned());
             }
             (host, port)
         }
@@ -24,9 +25,9 @@ pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
             Some((host, _)) if host.contains(':') => {
                 let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
                 return Err(if is_ipv6(text) || is_ipv6(host) {
-                    "an IPv6 address is written in brackets: [::1]:7400".to_owned()
+                    "an IPv6 address must be written in brackets: [::1]:7400".to_owned()
                 } else {
-                    "it has several colons: it must be HOST:PORT".to_owned()
+                    "the address has several colons: it must be HOST:PORT".to_owned()
                 });
             }
             Some((host, port)) => (host, Some(port)),
@@ -35,13 +36,14 @@ pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
     };
     if host.is_empty() {
         return Err(
-            "the host is missing: 127.0.0.1 is this machine alone, 0.0.0.0 is every address"
+            "the host is missing: use 127.0.0.1 for local connections only, or 0.0.0.0 for all \
+             interfaces"
                 .to_owned(),
         );
     }
     // A comma or a space would break the lines and lists that contain addresses.
     if !host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:%".contains(c)) {
-        return Err("the host is no name and no address".to_owned());
+        return Err("the host is not a valid host name or IP address".to_owned());
     }
     let port = port.map(|port| {
         let number = port.parse::<u16>().ok().filter(|_| port.bytes().all(|b| b.is_ascii_digit()));
@@ -62,20 +64,19 @@ fn misread(text: &str) -> Option<String> {
     }
     if text.contains([',', ';']) || text.contains(char::is_whitespace) {
         return Some(
-            "it must be one HOST:PORT; where several can be given, separate them with commas: \
-             a:7400,b:7400"
-                .to_owned(),
+            "it must be one HOST:PORT; if the option accepts several addresses, separate them with \
+             commas: a:7400,b:7400".to_owned(),
         );
     }
     if let Some((place, _)) = text.split_once('/') {
-        return Some(format!("it must be HOST:PORT: leave out what follows {place}"))
+        return Some(format!("it must be HOST:PORT: remove the path after {place}"))
             .filter(|_| !place.is_empty());
     }
     let is_port = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_port.then(|| {
         format!(
-            "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (this machine \
-             alone) or 0.0.0.0:{text} (every address of this machine)"
+            "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (local \
+                 connections only) or 0.0.0.0:{text} (all interfaces)"
         )
     })
 }

@@ -315,7 +315,8 @@ impl Audit {
     /// The log is full. The request must not be executed, because it would leave no trace.
     pub fn begin(&self, record: impl FnOnce() -> Record) -> Result<OpenRecord, Error> {
         if self.0.as_ref().is_some_and(|sink| !sink.has_space()) {
-            let reason = "this node can't write its audit log: repair that, or ask another node";
+            let reason = "this node can't write its audit log: check the log's destination, or use another \
+                 node";
             return Err(Error::Overloaded { reason: reason.into() });
         }
         Ok(self.open(record))

@@ -38,7 +38,9 @@ impl Topic {
     /// The name is too long.
     pub fn named(kind: TopicKind, name: &[u8]) -> Result<Self, String> {
         if name.len() > CHANNEL_BYTES_MAX {
-            return Err(format!("a channel or pattern has at most {CHANNEL_BYTES_MAX} bytes"));
+            return Err(format!(
+                "a channel name or pattern can have at most {CHANNEL_BYTES_MAX} bytes"
+            ));
         }
         Ok(Self { kind, name: Bytes::copy_from_slice(name) })
     }
@@ -50,8 +52,8 @@ impl Topic {
     pub fn check_publishing(&self) -> Result<(), String> {
         if self.kind == TopicKind::Channel && SENTINEL_CHANNELS.contains(&&*self.name) {
             return Err(format!(
-                "only the node publishes to '{}', because Sentinel clients follow what is said \
-                 there; use another channel",
+                "only the node publishes to '{}', because Sentinel clients act on the messages in \
+                 that channel; use another channel",
                 String::from_utf8_lossy(&self.name)
             ));
         }
@@ -324,7 +326,7 @@ impl Channels for NoChannels {
 
 impl Subscriber for NoChannels {
     fn subscribe(&mut self, _: &[Topic]) -> Result<(), Error> {
-        Err(Error::not_applied("this member has no channels at the moment"))
+        Err(Error::not_applied("pub/sub is currently unavailable on this node"))
     }
     fn unsubscribe(&mut self, _: &[Topic]) {}
     fn take(&mut self) -> Option<Delivery> {

@@ -11,8 +11,8 @@ pub(crate) const COUNTERS: &[Counter] = &[
         .metric("cold_reads_total", "Reads that had to wait for the disk."),
     Counter::summed(Category::Engine, |it| it.script_reruns, |it| &mut it.script_reruns).metric(
         "script_reruns_total",
-        "Times that scripts were too long for the loop, or needed the disk, and started again on \
-         another thread.",
+        "Scripts that were restarted on a worker thread because they ran too long for the event \
+         loop or needed disk reads.",
     ),
     Counter::summed(Category::Engine, |it| it.engine_flushes, |it| &mut it.engine_flushes)
         .metric("engine_flushes_total", "Flushes of the disk engine."),
@@ -21,7 +21,7 @@ pub(crate) const COUNTERS: &[Counter] = &[
         |it| it.engine_waited_reads,
         |it| &mut it.engine_waited_reads,
     )
-    .metric("engine_waited_reads_total", "Reads of the disk for which all other work had to wait."),
+    .metric("engine_waited_reads_total", "Disk reads that blocked the event loop."),
     Counter::per_group(Category::Elections, |it| it.elections_won)
         .metric("elections_won_total", "Elections won.")
         .info("elections_won"),
@@ -29,16 +29,13 @@ pub(crate) const COUNTERS: &[Counter] = &[
         .metric("entries_applied_total", "Log entries applied.")
         .info("entries"),
     Counter::per_group(Category::Consensus, |it| it.read_rounds)
-        .metric(
-            "read_rounds_total",
-            "Rounds in which a majority was asked, so that reads are linearizable.",
-        )
+        .metric("read_rounds_total", "ReadIndex rounds started for linearizable reads.")
         .info("read_rounds"),
     Counter::summed(Category::Log, |it| it.fsyncs, |it| &mut it.fsyncs)
         .metric("log_fsyncs_total", "Fsyncs of the log.")
         .info("fsyncs"),
     Counter::summed(Category::Snapshots, |it| it.snapshots_made, |it| &mut it.snapshots_made)
-        .metric("snapshots_made_total", "Snapshots made.")
+        .metric("snapshots_made_total", "Snapshots created.")
         .info("snapshots_made"),
     Counter::summed(Category::Snapshots, |it| it.snapshots_sent, |it| &mut it.snapshots_sent),
     Counter::summed(
@@ -49,7 +46,7 @@ pub(crate) const COUNTERS: &[Counter] = &[
     .metric("snapshots_installed_total", "Snapshots received from a leader.")
     .info("snapshots_installed"),
     Counter::per_group(Category::Snapshots, |it| it.scrubs)
-        .metric("scrubs_total", "Times that all data was read again to find damage.")
+        .metric("scrubs_total", "Scrubs, which read all data to detect corruption.")
         .info("scrubs"),
     Counter::summed(Category::Commands, |it| it.writes, |it| &mut it.writes)
         .metric("writes_total", "Write commands applied.")

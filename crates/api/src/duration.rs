@@ -54,7 +54,9 @@ pub fn parse_seconds(
     range: RangeInclusive<Duration>,
 ) -> Result<Duration, String> {
     let time = parse(text, plain, range)?;
-    (time.subsec_millis() == 0).then_some(time).ok_or_else(|| "it must be whole seconds".to_owned())
+    (time.subsec_millis() == 0)
+        .then_some(time)
+        .ok_or_else(|| "it must be in whole seconds".to_owned())
 }
 
 /// `time` as a setting would give it, without weeks: `1h30m`, `14d`.
@@ -117,7 +119,7 @@ fn scaled(number: &str, unit: u64) -> Result<u64, String> {
         let tenths = u64::from(digit - b'0').saturating_mul(unit).saturating_add(after);
         tenths.is_multiple_of(10).then_some(tenths / 10)
     });
-    let fraction = fraction.ok_or("it must be whole milliseconds")?;
+    let fraction = fraction.ok_or("it must be in whole milliseconds")?;
     Ok(whole.parse::<u64>().unwrap_or(u64::MAX).saturating_mul(unit).saturating_add(fraction))
 }
 
@@ -174,7 +176,7 @@ mod tests {
             assert!(ms(text, None).unwrap_err().contains(advice), "{text}");
         }
         let fraction = parse_seconds("1500ms", None, SECOND..=LONGEST);
-        assert_eq!(fraction, Err("it must be whole seconds".to_owned()));
+        assert_eq!(fraction, Err("it must be in whole seconds".to_owned()));
     }
 
     #[test]

@@ -83,15 +83,15 @@ impl fmt::Display for SplitProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (parent, child) = (self.parent.name(), self.child);
         match self.step {
-            SplitStep::Planned => write!(f, "shard {child} is planned, and waits for {parent}"),
-            SplitStep::Copying => write!(f, "shard {child} copies {parent}"),
-            SplitStep::Forking => write!(f, "shard {child} takes its slots from {parent}"),
-            SplitStep::Cleaning => write!(f, "the keys that a split has left over are removed"),
+            SplitStep::Planned => write!(f, "shard {child} is planned and is waiting for {parent}"),
+            SplitStep::Copying => write!(f, "shard {child} is copying {parent}"),
+            SplitStep::Forking => write!(f, "shard {child} is taking over its slots from {parent}"),
+            SplitStep::Cleaning => write!(f, "the keys left over from a split are being removed"),
         }?;
         self.learners.iter().try_for_each(|(machine, lacks)| match *lacks {
             Some(0) => Ok(()),
-            Some(bytes) => write!(f, ", {machine} lacks {}", size::rounded(bytes)),
-            None => write!(f, ", {machine} has no state yet"),
+            Some(bytes) => write!(f, ", {machine} is {} behind", size::rounded(bytes)),
+            None => write!(f, ", {machine} has no snapshot yet"),
         })
     }
 }

@@ -62,7 +62,7 @@ pub fn channel() -> (Handle, Requests) {
 fn refused(error: &mpsc::error::TrySendError<Request>) -> Error {
     match error {
         mpsc::error::TrySendError::Full(_) => {
-            Error::Overloaded { reason: "too many requests wait for this node".into() }
+            Error::Overloaded { reason: "this node's request queue is full; retry later".into() }
         }
         mpsc::error::TrySendError::Closed(_) => {
             Error::Stopped { reason: "this node has been shut down".into() }

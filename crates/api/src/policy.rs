@@ -75,8 +75,9 @@ impl MemberPolicy {
     /// The text names the setting, and what it must be.
     pub fn check(&self) -> Result<(), String> {
         if !(3..=VOTERS_MAX).contains(&self.voters) || self.voters.is_multiple_of(2) {
-            let why = "voters must be 3, 5 or 7: fewer have no majority that could replace a lost \
-                       one, and an even number survives no more failures than one less";
+            let why = "voters must be 3, 5 or 7: with fewer, no majority remains to replace a \
+                       failed voter, and an even number tolerates no more failures than the odd \
+                       number below it";
             return Err(why.to_owned());
         }
         let longest = duration::show(LONGEST);
@@ -85,18 +86,18 @@ impl MemberPolicy {
         }
         if self.forget_after.is_some_and(|it| !(self.replace_after..=LONGEST).contains(&it)) {
             let least = duration::show(self.replace_after);
-            return Err(format!("forget-after must be from replace-after, {least}, to {longest}"));
+            return Err(format!("forget-after must be from {least} (replace-after) to {longest}"));
         }
         if self.vote_in.len() > MEMBERS_MAX {
-            return Err(format!("vote-in has at most {MEMBERS_MAX} zones"));
+            return Err(format!("vote-in can list at most {MEMBERS_MAX} zones"));
         }
         for zone in self.vote_in.iter().chain(&self.lead_in) {
-            check_name(zone).map_err(|advice| format!("a zone is called {zone:?}: {advice}"))?;
+            check_name(zone).map_err(|advice| format!("invalid zone name {zone:?}: {advice}"))?;
         }
         match &self.lead_in {
-            Some(zone) if !self.may_vote_in(zone) => {
-                Err(format!("lead-in is {zone}, so vote-in must have it: only a voter can lead"))
-            }
+            Some(zone) if !self.may_vote_in(zone) => Err(format!(
+                "lead-in is {zone}, so vote-in must include that zone: only a voter can lead"
+            )),
             _ => Ok(()),
         }
     }
@@ -110,26 +111,27 @@ impl MemberPolicy {
     pub fn unmet(&self, voters: &[(&str, &str)]) -> Vec<(String, String)> {
         let mut unmet = Vec::new();
         let vote = if voters.len() == 1 { "member votes" } else { "members vote" };
-        let found = format!("{} {vote}, and the policy wants {}", voters.len(), self.voters);
+        let found = format!("{} {vote}, but the policy requires {}", voters.len(), self.voters);
         if voters.len() < self.voters {
-            unmet.push((found, "let more nodes join, in zones that may vote".to_owned()));
+            unmet.push((found, "add nodes in zones where the policy allows voters".to_owned()));
         } else if voters.len() > self.voters {
-            let advice = "without shards, `quorate member demote NAME` lowers that number. With \
-                shards it falls by itself once `quorate shard balance` has run; a demoted machine \
-                would keep a copy of every shard";
+            let advice = "in an unsharded cluster, run `quorate member demote NAME`. In a sharded cluster, \
+                 run `quorate shard balance`, after which surplus voters are demoted \
+                 automatically; a manually demoted node would keep a replica of every shard";
             unmet.push((found, advice.to_owned()));
         }
         let outside = voters.iter().filter(|(_, zone)| !self.may_vote_in(zone));
         let outside = Vec::from_iter(outside.map(|(name, _)| *name));
         if !outside.is_empty() {
             let (names, zones) = (outside.join(", "), self.vote_in.join(", "));
-            let advice = "these votes move when there are spares in such a zone";
+            let advice = "these voters will be replaced when an allowed zone has spares";
             unmet.push((format!("voters are outside of {zones}: {names}"), advice.to_owned()));
         }
         if let Some(zone) = &self.lead_in
             && voters.iter().all(|(_, its)| its != zone)
         {
-            let advice = format!("the lead goes there when a node in the zone {zone} has a vote");
+            let advice =
+                format!("leadership will move to zone {zone} when a node there becomes a voter");
             unmet.push((format!("no voter is in {zone}"), advice));
         }
         unmet
@@ -173,7 +175,7 @@ mod tests {
             ("voters x", "a number"),
             ("replace-after 5", "with the units"),
             ("replace-after 0", "from 1s"),
-            ("forget-after 1m", "from replace-after, 5m"),
+            ("forget-after 1m", "from 5m (replace-after)"),
             ("vote-in a,b/c", "\"b/c\": it must be"),
             ("vote-in a, lead-in b", "only a voter can lead"),
             (&format!("vote-in {}", "z,".repeat(MEMBERS_MAX + 1)), "at most 32 zones"),
@@ -188,12 +190,13 @@ mod tests {
         assert_eq!(policy.unmet(&[("n1", "a"), ("n2", "b"), ("n3", "b")]), []);
         let found = policy.unmet(&[("n1", "b"), ("n2", "")]).into_iter().map(|(found, _)| found);
         let expected = [
-            "2 members vote, and the policy wants 3",
+            "2 members vote, but the policy requires 3",
             "voters are outside of a, b: n2",
             "no voter is in a",
         ];
         assert_eq!(Vec::from_iter(found), expected);
         let advice = &policy.unmet(&[("n", "a"); 4])[0].1;
-        assert!(advice.starts_with("without shards, `quorate member demote"), "{advice}");
+        let start = "in an unsharded cluster, run `quorate member demote";
+        assert!(advice.starts_with(start), "{advice}");
     }
 }

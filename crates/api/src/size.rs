@@ -49,8 +49,8 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 fn advice() -> String {
-    "it must be a number of bytes, or one with a unit, such as 512mb or 1.5gb: kb, mb, gb and tb \
-     (or kib, ki, ...) count in steps of 1024, k, m, g and t in steps of 1000"
+    "it must be a number of bytes, or a size with a unit, such as 512mb or 1.5gb: kb, mb, gb and \
+     tb (or kib, ki, ...) are powers of 1024; k, m, g and t are powers of 1000"
         .to_owned()
 }
 

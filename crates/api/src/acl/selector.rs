@@ -41,7 +41,9 @@ pub enum Wrong {
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgOfSubcommand,
     /// `+select|0 +set` as one rule.
-    #[error("A rule can't contain spaces or null characters; send each as an argument of its own")]
+    #[error(
+        "A rule can't contain spaces or null characters; send each rule as a separate argument"
+    )]
     Spaces,
 }
 

@@ -13,7 +13,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "2.2.0",
             "O(1)",
             "Sets or clears a bit of a string, which is created if it doesn't exist, and returns \
-             what it was.",
+             the previous bit.",
             "key offset value",
         ),
     Spec::data(Id::Getbit, "GETBIT", 3, Family::Bitmap, Format(2), Cost::ByArguments)
@@ -61,7 +61,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.2.0",
             "O(1) for each operation.",
-            "Reads and changes numbers of any width in a string.",
+            "Reads and modifies integer bit fields in a string.",
             "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset \
              value | INCRBY encoding offset increment> ...]",
         ),
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "6.0.0",
             "O(1) for each operation.",
-            "Reads numbers of any width in a string.",
+            "Reads integer bit fields in a string.",
             "key [GET encoding offset [GET encoding offset ...]]",
         ),
 ];

@@ -86,7 +86,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::new(Id::Readonly, "READONLY", 1, Family::Connection).fast().flags(Flags::ANYTIME).doc(
         "3.0.0",
         "O(1)",
-        "Lets this connection read from this node's own, possibly older, state.",
+        "Enables stale reads from this node's local state for the connection.",
         "",
     ),
     Spec::new(Id::Readwrite, "READWRITE", 1, Family::Connection).fast().flags(Flags::ANYTIME).doc(

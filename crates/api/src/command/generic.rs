@@ -4,8 +4,8 @@ use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The first cluster format with collections, and so with SORT.
 const SORTING: u64 = 2;
-const SORT_COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements, and M the number of those returned; BY and GET look a \
-                               key up for each element.";
+const SORT_COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements, and M the number of elements returned; BY \
+     and GET look up a key for each element.";
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -242,7 +242,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "0.3.0",
             "O(1)",
-            "Keeps the position of an import, and holds expiry back for it.",
+            "Stores the progress of an import and suspends key expiration during it.",
             "subcommand [argument ...]",
         )
         .sub(&["END", "HELP", "STATUS", "STEP"]),
@@ -260,7 +260,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.6.0",
             "O(N) where N is the length of the value.",
-            "Returns a value as RESTORE takes it, here and in Redis.",
+            "Serializes a value for RESTORE in Quorate or Redis.",
             "key",
         ),
     Spec::data(Id::Restore, "RESTORE", -4, Family::Generic, Format(1), Cost::ByArguments)
@@ -272,7 +272,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.6.0",
             "O(N) where N is the length of the value.",
-            "Creates a key from what DUMP returned, here or in Redis.",
+            "Creates a key from a DUMP payload of Quorate or Redis.",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         ),
     Spec::data(
@@ -290,7 +290,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     .doc(
         "0.3.0",
         "O(N) where N is the number of elements.",
-        "Writes a piece of a collection, for `quorate import`.",
+        "Writes one chunk of a collection. Used by `quorate import`.",
         "key unix-time-milliseconds <REPLACE | APPEND> type element [element ...]",
     ),
     Spec::data(Id::Sort, "SORT", -2, Family::Generic, Format(SORTING), Cost::ByElements)
@@ -305,8 +305,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, returns them or the values of \
-             keys that a pattern makes from them, or stores that as a list.",
+            "Sorts the elements of a list, set or sorted set. Returns the elements or the values \
+             that GET patterns select, or stores the result as a list.",
             "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
              [ASC | DESC] [ALPHA] [STORE destination]",
         ),
@@ -320,8 +320,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, and returns them or the values \
-             of keys that a pattern makes from them.",
+            "Sorts the elements of a list, set or sorted set. Returns the elements or the values \
+             that GET patterns select.",
             "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
              [ASC | DESC] [ALPHA]",
         ),

@@ -2,7 +2,8 @@
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 
-const SEARCH_COMPLEXITY: &str = "O(N+log(M)) where N is the number of members in the squares around what is searched, and M the number of all members.";
+const SEARCH_COMPLEXITY: &str = "O(N+log(M)) where N is the number of members in the geohash cells that cover the search area, \
+     and M the number of all members.";
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -14,7 +15,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.2.0",
             "O(log(N)) for each member added, where N is the size of the sorted set.",
-            "Adds places to a sorted set, which is created if it doesn't exist.",
+            "Adds members with coordinates to a sorted set, which is created if it doesn't exist.",
             "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
         ),
     Spec::data(Id::Geodist, "GEODIST", -4, Family::Geo, Format(2), Cost::ByArguments)
@@ -34,7 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.2.0",
             "O(1) for each member.",
-            "Returns where members are, as geohashes.",
+            "Returns the positions of members as geohashes.",
             "key [member [member ...]]",
         ),
     Spec::data(Id::Geopos, "GEOPOS", -2, Family::Geo, Format(2), Cost::ByArguments)
@@ -81,7 +82,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.2.0",
             SEARCH_COMPLEXITY,
-            "Returns the members around a place, or stores them as a sorted set.",
+            "Returns the members within a radius of a coordinate, or stores them as a sorted set.",
             "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
              [COUNT count [ANY]] [ASC | DESC] [STORE key] [STOREDIST key]",
         ),
@@ -92,7 +93,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.2.10",
             SEARCH_COMPLEXITY,
-            "Returns the members around a place.",
+            "Returns the members within a radius of a coordinate.",
             "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
              [COUNT count [ANY]] [ASC | DESC]",
         ),
@@ -112,7 +113,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     .doc(
         "3.2.0",
         SEARCH_COMPLEXITY,
-        "Returns the members around another one, or stores them as a sorted set.",
+        "Returns the members within a radius of a given member, or stores them as a sorted set.",
         "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count \
              [ANY]] [ASC | DESC] [STORE key] [STOREDIST key]",
     ),
@@ -130,7 +131,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     .doc(
         "3.2.10",
         SEARCH_COMPLEXITY,
-        "Returns the members around another one.",
+        "Returns the members within a radius of a given member.",
         "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count \
              [ANY]] [ASC | DESC]",
     ),

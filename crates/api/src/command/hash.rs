@@ -66,7 +66,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.0.0",
             "O(N) where N is the number of fields to be removed.",
-            "Deletes fields of a hash, and the hash with its last one.",
+            "Deletes fields of a hash. Deletes the hash if no fields remain.",
             "key field [field ...]",
         ),
     Spec::data(Id::Hexists, "HEXISTS", 3, Family::Hash, Format(2), Cost::ByArguments)
@@ -276,7 +276,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.0.0",
             "O(N) where N is the number of fields.",
-            "Sets fields of a hash and their expiration time, if a condition holds for all.",
+            "Sets fields of a hash and their expiration time, optionally only if all or none of \
+             the fields exist.",
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         ),

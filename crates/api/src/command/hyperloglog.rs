@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.9",
             "O(N) where N is the number of keys.",
-            "Estimates how many different elements were added to HyperLogLogs.",
+            "Estimates how many distinct elements were added to HyperLogLogs.",
             "key [key ...]",
         ),
     Spec::data(Id::Pfmerge, "PFMERGE", -2, Family::Hyperloglog, Format(2), Cost::ByElements)
@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.9",
             "O(N) where N is the number of keys.",
-            "Adds to a HyperLogLog all that others have seen.",
+            "Merges HyperLogLogs into the destination key.",
             "destkey [sourcekey [sourcekey ...]]",
         ),
 ];

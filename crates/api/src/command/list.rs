@@ -63,7 +63,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of elements returned.",
-            "Removes and returns elements at the head of a list, and the list with its last one.",
+            "Removes and returns elements at the head of a list. Deletes the list if it becomes \
+             empty.",
             "key [count]",
         ),
     Spec::data(Id::Rpop, "RPOP", -2, Family::List, Format(2), Cost::ByElements)
@@ -75,7 +76,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of elements returned.",
-            "Removes and returns elements at the tail of a list, and the list with its last one.",
+            "Removes and returns elements at the tail of a list. Deletes the list if it becomes \
+             empty.",
             "key [count]",
         ),
     Spec::data(Id::Llen, "LLEN", 2, Family::List, Format(2), Cost::ByArguments)
@@ -143,7 +145,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of elements removed.",
-            "Removes all elements of a list but a range.",
+            "Trims a list to the given range.",
             "key start stop",
         ),
     Spec::data(Id::Lmove, "LMOVE", 5, Family::List, Format(2), Cost::ByValues)
@@ -155,7 +157,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "6.2.0",
             "O(1)",
-            "Moves an element from one end of a list to one of another, and returns it.",
+            "Moves an element from either end of a list to either end of another, and returns it.",
             "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
         ),
     Spec::data(Id::Rpoplpush, "RPOPLPUSH", 3, Family::List, Format(2), Cost::ByValues)
@@ -178,7 +180,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             "O(N+M) where N is the number of keys and M is the number of elements returned.",
-            "Removes and returns elements of the first list that has any.",
+            "Removes and returns elements of the first non-empty list.",
             "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         ),
     Spec::data(Id::Blpop, "BLPOP", -3, Family::List, Format(2), Cost::ByValues)
@@ -190,8 +192,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.0.0",
             "O(N) where N is the number of keys.",
-            "Removes and returns the first element of the first list that has any, and waits for \
-             one if none has.",
+            "Removes and returns the first element of the first non-empty list. Blocks if all \
+             lists are empty.",
             "key [key ...] timeout",
         ),
     Spec::data(Id::Brpop, "BRPOP", -3, Family::List, Format(2), Cost::ByValues)
@@ -203,8 +205,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.0.0",
             "O(N) where N is the number of keys.",
-            "Removes and returns the last element of the first list that has any, and waits for \
-             one if none has.",
+            "Removes and returns the last element of the first non-empty list. Blocks if all lists \
+             are empty.",
             "key [key ...] timeout",
         ),
     Spec::data(Id::Blmove, "BLMOVE", 6, Family::List, Format(2), Cost::ByValues)
@@ -217,8 +219,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "6.2.0",
             "O(1)",
-            "Moves an element from one end of a list to one of another, returns it, and waits \
-             for one if there is none.",
+            "Moves an element from either end of a list to either end of another, and returns it. \
+             Blocks if the source is empty.",
             "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         ),
     Spec::data(Id::Brpoplpush, "BRPOPLPUSH", 4, Family::List, Format(2), Cost::ByValues)
@@ -231,8 +233,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.2.0",
             "O(1)",
-            "Moves the last element of a list to the head of another, returns it, and waits for \
-             one if there is none.",
+            "Moves the last element of a list to the head of another, and returns it. Blocks if \
+             the source is empty.",
             "source destination timeout",
         ),
     Spec::data(Id::Blmpop, "BLMPOP", -5, Family::List, Format(2), Cost::ByElements)
@@ -244,8 +246,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             "O(N+M) where N is the number of keys and M is the number of elements returned.",
-            "Removes and returns elements of the first list that has any, and waits for some if \
-             none has.",
+            "Removes and returns elements of the first non-empty list. Blocks if all lists are \
+             empty.",
             "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         ),
 ];

@@ -3,19 +3,19 @@
 
 /// A reason, and the commands that it is about.
 pub const MISSING: &[(&str, &[&str])] = &[
-    ("DUMP and RESTORE carry a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
-    ("nodes replicate among themselves; `quorate export` writes an RDB file", &["PSYNC"]),
-    ("a node ends with SIGTERM", &["SHUTDOWN"]),
-    ("Quorate loads no modules", &["MODULE"]),
+    ("use DUMP and RESTORE to copy a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
+    ("nodes replicate through Raft; `quorate export` writes an RDB file", &["PSYNC"]),
+    ("stop a node with SIGTERM", &["SHUTDOWN"]),
+    ("Quorate does not support modules", &["MODULE"]),
     (
-        "writes are always on disk before they are answered; `quorate backup` makes a backup",
+        "writes are always on disk before they are acknowledged; `quorate backup` creates a backup",
         &["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
     ),
     (
         "the nodes elect their leader; see ROLE and `quorate status`",
         &["FAILOVER", "REPLICAOF", "SLAVEOF"],
     ),
-    ("any node answers for every key, so no client is redirected", &["ASKING"]),
+    ("every node serves every key, so no client is redirected", &["ASKING"]),
 ];
 
 /// Missing subcommands, written as `COMMAND SUBCOMMAND`, with the reason for each group.
@@ -41,7 +41,7 @@ pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "a node is the sentinel of its own cluster only; the setting master-name names it",
+        "a node acts as a sentinel only for its own cluster, whose name is set with master-name",
         &["SENTINEL MONITOR", "SENTINEL REMOVE", "SENTINEL RESET", "SENTINEL SET"],
     ),
 ];

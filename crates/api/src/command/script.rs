@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.6.0",
             "Depends on the subcommand.",
-            "Keeps scripts, and ends the one that runs.",
+            "Manages cached and running scripts.",
             "subcommand [argument ...]",
         )
         .sub(&["EXISTS", "FLUSH", "HELP", "KILL", "LOAD"]),
@@ -98,7 +98,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             "Depends on the subcommand.",
-            "Keeps libraries of functions, and ends the function that runs.",
+            "Manages function libraries and running functions.",
             "subcommand [argument ...]",
         )
         .sub(&["DELETE", "DUMP", "FLUSH", "HELP", "KILL", "LIST", "LOAD", "RESTORE", "STATS"]),

@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "4.0.0",
             "O(1)",
-            "Returns how much memory a value or the node takes.",
+            "Reports the memory usage of a key or of the node.",
             "subcommand key",
         )
         .sub(&["DOCTOR", "HELP", "STATS", "USAGE"]),
@@ -54,7 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.2.12",
             "O(N) where N is the number of entries returned.",
-            "Shows the commands for which clients of this node have waited long.",
+            "Shows this node's log of slow commands.",
             "subcommand [argument ...]",
         )
         .sub(&["GET", "HELP", "LEN", "RESET"]),
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.13",
             "Depends on the subcommand.",
-            "Shows how long clients of this node have waited.",
+            "Shows the latency that clients of this node have experienced.",
             "subcommand [argument ...]",
         )
         .sub(&["DOCTOR", "GRAPH", "HELP", "HISTOGRAM", "HISTORY", "LATEST", "RESET"]),
@@ -70,7 +70,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.6.0",
             "O(1)",
-            "Shows the keys that clients of this node name most often.",
+            "Shows the keys that clients of this node access most often.",
             "subcommand [argument ...]",
         )
         .sub(&["HELP", "TOP"]),
@@ -89,7 +89,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::new(Id::Leader, "LEADER", 1, Family::Server).fast().flags(Flags::ANYTIME).doc(
         "0.1.0",
         "O(1)",
-        "Returns the address of the leader, as hraftd's Redis front does.",
+        "Returns the address of the leader, as hraftd's Redis front-end does.",
         "",
     ),
     Spec::new(Id::Sentinel, "SENTINEL", -2, Family::Server)
@@ -98,7 +98,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.4",
             "O(N) where N is the number of members.",
-            "Returns the leader to clients of Redis Sentinel. Every user may ask.",
+            "Returns the leader to clients of Redis Sentinel. Requires no ACL permission.",
             "subcommand [argument ...]",
         )
         .sub(&[
@@ -116,7 +116,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.0.0",
             "Depends on the subcommand.",
-            "With the setting cluster-mode: shows the nodes to clients of Redis Cluster.",
+            "Reports the topology to Redis Cluster clients. Requires cluster-mode.",
             "subcommand [argument ...]",
         )
         .sub(&[
@@ -149,7 +149,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.2.0",
             "O(1)",
-            "The same as WAIT, because a replica counts when it has synced the writes to its log.",
+            "Equivalent to WAIT, which already counts only replicas that have fsynced the writes.",
             "numlocal numreplicas timeout",
         ),
     Spec::new(Id::Replconf, "REPLCONF", -1, Family::Server)
@@ -160,7 +160,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "3.0.0",
             "O(1)",
-            "Says which RDB file SYNC is to send.",
+            "Configures the RDB file that SYNC sends.",
             "[CAPA capability] [RDB-ONLY flag] [RDB-FILTER-ONLY FUNCTIONS] [FOR server] [CONSISTENCY level]",
         ),
     Spec::new(Id::Sync, "SYNC", 1, Family::Server)
@@ -178,7 +178,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "6.0.0",
             "Depends on the subcommand.",
-            "Says who may do what, on all nodes at once.",
+            "Manages users and permissions for the whole cluster.",
             "subcommand [argument ...]",
         )
         .sub(&[
@@ -192,8 +192,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "Depends on the subcommand.",
-            "For tests of clients: SLEEP delays this connection, ERROR and PROTOCOL send the reply \
-             that is asked for.",
+            "Helps to test clients: SLEEP delays this connection, and ERROR and PROTOCOL return \
+             the requested reply.",
             "subcommand [argument ...]",
         )
         .sub(&["ERROR", "HELP", "PROTOCOL", "SLEEP"]),

@@ -25,7 +25,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of members.",
-            "Removes members from a set, and the set with its last one.",
+            "Removes members from a set. Deletes the set if it becomes empty.",
             "key member [member ...]",
         ),
     Spec::data(Id::Smove, "SMOVE", 4, Family::Set, Format(2), Cost::ByArguments)
@@ -119,7 +119,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "1.0.0",
             "O(N*M) worst case where N is the size of the smallest set and M is the number of \
              sets.",
-            "Returns the members that all sets have.",
+            "Returns the intersection of sets.",
             "key [key ...]",
         ),
     Spec::data(Id::Sintercard, "SINTERCARD", -3, Family::Set, Format(2), Cost::ByElements)
@@ -130,7 +130,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "7.0.0",
             "O(N*M) worst case where N is the size of the smallest set and M is the number of \
              sets.",
-            "Returns the number of members that all sets have.",
+            "Returns the size of the intersection of sets.",
             "numkeys key [key ...] [LIMIT limit]",
         ),
     Spec::data(Id::Sinterstore, "SINTERSTORE", -3, Family::Set, Format(2), Cost::ByElements)
@@ -142,7 +142,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "1.0.0",
             "O(N*M) worst case where N is the size of the smallest set and M is the number of \
              sets.",
-            "Stores the members that all sets have in a key, and returns how many they are.",
+            "Stores the intersection of sets in a key, and returns its size.",
             "destination key [key ...]",
         ),
     Spec::data(Id::Sunion, "SUNION", -2, Family::Set, Format(2), Cost::ByElements)
@@ -153,7 +153,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of members in all sets.",
-            "Returns the members of all sets.",
+            "Returns the union of sets.",
             "key [key ...]",
         ),
     Spec::data(Id::Sunionstore, "SUNIONSTORE", -3, Family::Set, Format(2), Cost::ByElements)
@@ -164,7 +164,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of members in all sets.",
-            "Stores the members of all sets in a key, and returns how many they are.",
+            "Stores the union of sets in a key, and returns its size.",
             "destination key [key ...]",
         ),
     Spec::data(Id::Sdiff, "SDIFF", -2, Family::Set, Format(2), Cost::ByElements)
@@ -175,7 +175,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of members in all sets.",
-            "Returns the members of the first set that none of the others has.",
+            "Returns the difference between the first set and the other sets.",
             "key [key ...]",
         ),
     Spec::data(Id::Sdiffstore, "SDIFFSTORE", -3, Family::Set, Format(2), Cost::ByElements)
@@ -186,8 +186,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "O(N) where N is the number of members in all sets.",
-            "Stores the members of the first set that none of the others has in a key, and \
-             returns how many they are.",
+            "Stores the difference between the first set and the other sets in a key, and returns \
+             its size.",
             "destination key [key ...]",
         ),
 ];

@@ -13,8 +13,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.2.0",
             "O(log(N)) for each member added, where N is the size of the sorted set.",
-            "Adds members to a sorted set, which is created if it doesn't exist, or gives them \
-             other scores.",
+            "Adds members to a sorted set, which is created if it doesn't exist, or updates their \
+             scores.",
             "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
         ),
     Spec::data(Id::Zincrby, "ZINCRBY", 4, Family::SortedSet, Format(2), Cost::ByArguments)
@@ -39,7 +39,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "1.2.0",
             "O(M*log(N)) with N being the size of the sorted set and M the number of members to \
              be removed.",
-            "Removes members from a sorted set, and the sorted set with its last one.",
+            "Removes members from a sorted set. Deletes the sorted set if it becomes empty.",
             "key member [member ...]",
         ),
     Spec::data(Id::Zcard, "ZCARD", 2, Family::SortedSet, Format(2), Cost::ByArguments)
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.0.0",
             "O(log(N))",
-            "Returns the place of a member in a sorted set, counted from the lowest score.",
+            "Returns the rank of a member in a sorted set, counted from the lowest score.",
             "key member [WITHSCORE]",
         ),
     Spec::data(Id::Zrevrank, "ZREVRANK", -3, Family::SortedSet, Format(2), Cost::ByValues)
@@ -84,7 +84,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.0.0",
             "O(log(N))",
-            "Returns the place of a member in a sorted set, counted from the highest score.",
+            "Returns the rank of a member in a sorted set, counted from the highest score.",
             "key member [WITHSCORE]",
         ),
     Spec::data(Id::Zcount, "ZCOUNT", 4, Family::SortedSet, Format(2), Cost::ByValues)
@@ -106,7 +106,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.9",
             "O(log(N)) with N being the size of the sorted set.",
-            "Returns the number of members in a range of names, where all scores are equal.",
+            "Returns the number of members in a lexicographical range. Assumes equal scores.",
             "key min max",
         ),
     Spec::data(Id::Zrange, "ZRANGE", -4, Family::SortedSet, Format(2), Cost::ByElements)
@@ -118,7 +118,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "1.2.0",
             "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              returned.",
-            "Returns members of a sorted set: a range of places, of scores or of names.",
+            "Returns members of a sorted set by rank, score or lexicographical range.",
             "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
         ),
     Spec::data(Id::Zrangestore, "ZRANGESTORE", -5, Family::SortedSet, Format(2), Cost::ByElements)
@@ -142,7 +142,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "1.2.0",
             "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              returned.",
-            "Returns members of a sorted set: a range of places, from the highest score down.",
+            "Returns members of a sorted set in a range of ranks, from the highest score down.",
             "key start stop [WITHSCORES]",
         ),
     Spec::data(
@@ -191,7 +191,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "2.8.9",
             "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              returned.",
-            "Returns the members in a range of names, where all scores are equal.",
+            "Returns the members in a lexicographical range. Assumes equal scores.",
             "key min max [LIMIT offset count]",
         ),
     Spec::data(
@@ -209,8 +209,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         "2.8.9",
         "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              returned.",
-        "Returns the members in a range of names, where all scores are equal, from the last \
-             one down.",
+        "Returns the members in a lexicographical range, in reverse order. Assumes equal scores.",
         "key max min [LIMIT offset count]",
     ),
     Spec::data(
@@ -228,7 +227,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         "2.0.0",
         "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              removed.",
-        "Removes a range of places from a sorted set.",
+        "Removes the members in a range of ranks from a sorted set.",
         "key start stop",
     ),
     Spec::data(
@@ -264,7 +263,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         "2.8.9",
         "O(log(N)+M) with N being the size of the sorted set and M the number of members \
              removed.",
-        "Removes the members in a range of names, where all scores are equal.",
+        "Removes the members in a lexicographical range. Assumes equal scores.",
         "key min max",
     ),
     Spec::data(Id::Zpopmin, "ZPOPMIN", -2, Family::SortedSet, Format(2), Cost::ByElements)
@@ -318,8 +317,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(log(N)) with N being the size of the sorted set.",
-            "Removes and returns the member with the lowest score of the first sorted set that \
-             has any, and waits for one if none has.",
+            "Removes and returns the member with the lowest score of the first non-empty sorted \
+             set. Blocks if all are empty.",
             "key [key ...] timeout",
         ),
     Spec::data(Id::Bzpopmax, "BZPOPMAX", -3, Family::SortedSet, Format(2), Cost::ByValues)
@@ -332,8 +331,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(log(N)) with N being the size of the sorted set.",
-            "Removes and returns the member with the highest score of the first sorted set that \
-             has any, and waits for one if none has.",
+            "Removes and returns the member with the highest score of the first non-empty sorted \
+             set. Blocks if all are empty.",
             "key [key ...] timeout",
         ),
     Spec::data(Id::Bzmpop, "BZMPOP", -5, Family::SortedSet, Format(2), Cost::ByElements)
@@ -346,8 +345,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             "7.0.0",
             "O(K) + O(M*log(N)) where K is the number of keys, N the size of the sorted set and \
              M the number of members returned.",
-            "Removes and returns members of the first sorted set that has any, and waits for \
-             some if none has.",
+            "Removes and returns members of the first non-empty sorted set. Blocks if all are \
+             empty.",
             "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
         ),
     Spec::data(Id::Zrandmember, "ZRANDMEMBER", -2, Family::SortedSet, Format(2), Cost::ByElements)

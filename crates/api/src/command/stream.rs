@@ -43,7 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(N) with N being the number of entries returned.",
-            "Returns the entries of a stream whose IDs are in a range, from the last one on.",
+            "Returns the entries of a stream whose IDs are in a range, in reverse order.",
             "key end start [COUNT count]",
         ),
     Spec::data(Id::Xdel, "XDEL", -3, Family::Stream, Format(2), Cost::ByValues)
@@ -55,7 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(N) with N being the number of IDs.",
-            "Removes entries from a stream, and returns how many there were.",
+            "Removes entries from a stream, and returns the number removed.",
             "key id [id ...]",
         ),
     Spec::data(Id::Xdelex, "XDELEX", -5, Family::Stream, Format(3), Cost::ByElements)
@@ -67,7 +67,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.2.0",
             "O(N) with N being the number of IDs; with DELREF or ACKED, for each group.",
-            "Removes entries from a stream, with regard to the groups that refer to them.",
+            "Removes entries from a stream, with options for the references held by consumer \
+             groups.",
             "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
         ),
     Spec::data(Id::Xtrim, "XTRIM", -4, Family::Stream, Format(2), Cost::ByElements)
@@ -117,7 +118,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .uses(&["RO access"])
         .doc(
             "5.0.0",
-            "O(M) with M being the number of entries returned, and with CLAIM of those pending.",
+            "O(M) with M being the number of entries returned, plus the pending entries with \
+             CLAIM.",
             "Returns entries that are new to a group, or pending for one of its consumers.",
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] \
              [NOACK] STREAMS key [key ...] id [id ...]",
@@ -156,7 +158,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.8.0",
             "O(1) for each ID.",
-            "Gives pending entries back to their group, so that any consumer can claim them.",
+            "Releases pending entries so that any consumer in the group can claim them.",
             "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
         ),
     Spec::data(Id::Xpending, "XPENDING", -3, Family::Stream, Format(2), Cost::ByElements)
@@ -182,7 +184,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(N) with N being the number of IDs.",
-            "Gives pending entries to a consumer.",
+            "Transfers ownership of pending entries to a consumer.",
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME \
              unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         ),
@@ -198,7 +200,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "6.2.0",
             "O(1) if COUNT is small.",
-            "Gives entries that have been pending for long to a consumer.",
+            "Transfers ownership of idle pending entries to a consumer.",
             "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         ),
     Spec::data(Id::Xgroup, "XGROUP", -2, Family::Stream, Format(2), Cost::ByElements)

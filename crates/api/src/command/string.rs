@@ -264,8 +264,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.4.0",
             "O(N) where N is the number of keys to set.",
-            "Atomically sets several strings with one expiration time, if a condition holds for \
-             all.",
+            "Atomically sets several strings with one expiration time, optionally only if all or \
+             none of the keys exist.",
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
              unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         ),
@@ -277,7 +277,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "8.4.0",
             "O(1), or O(N) with a digest, where N is the length of the value.",
-            "Deletes a key if its value or the value's digest fits a condition.",
+            "Deletes a key if its value or the value's digest matches a condition.",
             "key [IFEQ comparison-value | IFNE other-value | IFDEQ digest | IFDNE other-digest]",
         ),
     Spec::data(Id::Delifeq, "DELIFEQ", 3, Family::String, Format(3), Cost::ByArguments)

@@ -15,7 +15,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         "0.3.0",
         "O(N) where N is the number of keys returned, or of the whole range if it is sorted by \
          anything but the key.",
-        "Returns versioned keys, at present or at a revision, and counts them.",
+        "Returns and counts versioned keys at the current or a given revision.",
         "key [TO end | PREFIX] [LIMIT limit] [REV revision] \
          [SORTBY <KEY | VERSION | CREATE | MOD | VALUE>] [ASC | DESC] [KEYSONLY] [COUNTONLY] \
          [MINMOD revision] [MAXMOD revision] [MINCREATE revision] [MAXCREATE revision]",
@@ -34,15 +34,16 @@ pub(super) const COMMANDS: &[Spec] = &[
     ),
     row(Id::VkvTxn, "VKV.TXN", -1).grow().returns_values().doc(
         "0.3.0",
-        "That of its conditions and operations.",
-        "Compares versioned keys, then reads and writes some, in one revision.",
+        "Depends on the conditions and operations.",
+        "Evaluates conditions on versioned keys, then atomically executes the THEN or ELSE \
+         operations.",
         "[IF condition [IF condition ...]] [THEN operation [THEN operation ...]] \
          [ELSE operation [ELSE operation ...]]",
     ),
     row(Id::VkvCompact, "VKV.COMPACT", 2).write().doc(
         "0.3.0",
         "O(1)",
-        "Gives up the history before a revision.",
+        "Discards the history before a revision.",
         "revision",
     ),
     row(Id::VkvLease, "VKV.LEASE", -2).grow().doc(
@@ -54,14 +55,15 @@ pub(super) const COMMANDS: &[Spec] = &[
     ),
     row(Id::VkvChanges, "VKV.CHANGES", -2).read().blocking().doc(
         "0.3.0",
-        "O(N) where N is the number of changes looked at.",
-        "Returns the changes of versioned keys from a revision on, or waits for one.",
+        "O(N) where N is the number of changes scanned.",
+        "Returns changes to versioned keys, starting at a revision. Can block until a change \
+         occurs.",
         "key [TO end | PREFIX] [FROM revision] [LIMIT limit] [PREVKV] [BLOCK milliseconds]",
     ),
     row(Id::VkvImport, "VKV.IMPORT", -2).grow().doc(
         "0.3.0",
         "O(N) where N is the number of keys added or discarded.",
-        "Takes the versioned keys of another cluster, with their revisions.",
+        "Imports the versioned keys of another cluster, with their revisions.",
         "<BEGIN revision | ADD revision item [item ...] | END revision | ABORT>",
     ),
     internal(Id::VkvTxnRo, "VKV.TXN_RO", -1, "VKV.TXN without writes.").read(),

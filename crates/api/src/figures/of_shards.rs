@@ -23,10 +23,10 @@ const OF_GROUP: [(&str, Read); 10] = [
 
 /// Gauges for each shard's part of a sum. They have their own names, so that no query counts twice.
 const PARTS: [(&str, &str, Read); 2] = [
-    ("shard_keys", "Keys of each shard.", Status::keys),
+    ("shard_keys", "Number of keys in each shard.", Status::keys),
     (
         "shard_data_bytes",
-        "Size of each shard's data: in memory, or with the disk engine in its files.",
+        "Size of each shard's data: memory usage, or file size with the disk engine.",
         Status::data_bytes,
     ),
 ];
@@ -68,10 +68,10 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
 
 fn layout(figures: &mut Figures, status: &Status) {
     let Some(layout) = &status.layout else { return };
-    figures.gauge("layout_shards", "Shards of the cluster.", status.shards.len());
-    let help = "Grows with each step of a split or a move that the root records.";
+    figures.gauge("layout_shards", "Number of shards in the cluster.", status.shards.len());
+    let help = "Version of the shard layout. Increases with each recorded split or move step.";
     figures.gauge("layout_version", help, layout.version);
-    let help = "Splits and moves of the cluster: under way, waiting, or held up by an obstacle.";
+    let help = "Splits and replica moves in progress or queued, and obstacles that block them.";
     figures.begin("layout_changes", Kind::Gauge, help);
     let (begun, planned) = (status.begun_moves().count(), usize::from(layout.split.is_some()));
     let lacking = usize::from(layout.wanted_shards).saturating_sub(status.shards.len() + planned);
@@ -85,8 +85,8 @@ fn layout(figures: &mut Figures, status: &Status) {
         figures.labelled(&[("kind", kind)], count);
     }
     let members = status.shard_members().count();
-    figures.gauge("shard_members", "Shards of which this node has a member.", members);
-    let help = "What this node has received so far of the shards that it is copying.";
+    figures.gauge("shard_members", "Number of shard replicas on this node.", members);
+    let help = "Bytes received so far of the shard snapshots that this node is downloading.";
     let own = layout.loads.iter().find(|load| load.name == status.id);
     figures.gauge("shard_arriving_bytes", help, own.map_or(0, |load| load.arriving_bytes));
 }

@@ -32,7 +32,7 @@ fn counters(figures: &mut Figures, status: &Status, category: Category) {
 }
 
 fn identity(figures: &mut Figures, status: &Status, version: &str) {
-    figures.begin("info", Kind::Gauge, "Who this node is; always 1.");
+    figures.begin("info", Kind::Gauge, "Always 1. The labels identify this node.");
     figures.labelled(
         &[
             ("version", version),
@@ -42,26 +42,26 @@ fn identity(figures: &mut Figures, status: &Status, version: &str) {
         ],
         1,
     );
-    figures.begin("role", Kind::Gauge, "1 for the role that this node has, 0 for the others.");
+    figures.begin("role", Kind::Gauge, "1 for this node's current Raft role, 0 for other roles.");
     for role in ROLES {
         figures.labelled(&[("role", role.as_str())], u8::from(role == status.role));
     }
-    figures.gauge("uptime_seconds", "Time since start.", thousandths(status.uptime_ms));
+    figures.gauge("uptime_seconds", "Time since the node started.", thousandths(status.uptime_ms));
     let read_only = u8::from(status.read_only.is_some() || status.refusal().is_some());
     figures.gauge(
         "read_only",
-        "1 while writes through this node are refused. quorate_alarm has the cause.",
+        "1 while writes through this node are refused. quorate_alarm shows the cause.",
         read_only,
     );
     figures.gauge(
         "expiry_held",
-        "1 while no key expires, because an import has not ended.",
+        "1 while key expiration is suspended by an unfinished import.",
         u64::from(status.holds_expiry),
     );
 }
 
 fn alarms(figures: &mut Figures, status: &Status) {
-    let help = "1 while there is an alarm of this kind, whose cause is on the members named.";
+    let help = "1 while an alarm of this kind is active. The members label locates its cause.";
     figures.begin("alarm", Kind::Gauge, help);
     for kind in AlarmKind::ALL {
         let alarm = status.alarms.iter().find(|alarm| alarm.kind == kind);
@@ -74,16 +74,20 @@ fn alarms(figures: &mut Figures, status: &Status) {
 fn consensus(figures: &mut Figures, status: &Status) {
     let has_leader = u8::from(status.leader != 0);
     figures.gauge("has_leader", "1 when this node knows a leader.", has_leader);
-    figures.gauge("term", "The current term.", status.term);
+    figures.gauge("term", "The current Raft term.", status.term);
     figures.gauge("commit_index", "Highest committed log index.", status.commit);
     figures.gauge("applied_index", "Highest applied log index.", status.applied);
     counters(figures, status, Category::Engine);
     counters(figures, status, Category::Elections);
     counters(figures, status, Category::Consensus);
-    figures.gauge("members", "Members of the group.", status.members.len());
+    figures.gauge("members", "Number of members in the Raft group.", status.members.len());
     let voters = status.members.iter().filter(|member| member.voter).count();
-    figures.gauge("voters", "Members with a vote.", voters);
-    figures.begin("member_is_leader", Kind::Gauge, "1 for the leader that this node knows.");
+    figures.gauge("voters", "Number of voting members.", voters);
+    figures.begin(
+        "member_is_leader",
+        Kind::Gauge,
+        "1 for the member that this node considers the leader.",
+    );
     for member in &status.members {
         figures.labelled(&[("member", &member.id)], u8::from(member.leader));
     }
@@ -91,9 +95,13 @@ fn consensus(figures: &mut Figures, status: &Status) {
 
 fn policy(figures: &mut Figures, status: &Status) {
     let wanted = status.policy.as_ref().map(|policy| policy.voters as u64);
-    figures.gauge_if_known("policy_voters", "Voters that the policy for members wants.", wanted);
+    figures.gauge_if_known(
+        "policy_voters",
+        "Number of voters that the member policy requires.",
+        wanted,
+    );
     let spares = status.members.iter().filter(|it| it.is_spare && it.alive).count();
-    figures.gauge("spares", "Members that wait for a vote, and can be reached.", spares);
+    figures.gauge("spares", "Reachable spares: learners that can replace a voter.", spares);
     figures.begin("member_zone", Kind::Gauge, "The zone of each member that has one; always 1.");
     for member in status.members.iter().filter(|member| !member.zone.is_empty()) {
         figures.labelled(&[("member", &member.id), ("zone", &member.zone)], 1);
@@ -111,7 +119,7 @@ fn members(figures: &mut Figures, status: &Status) {
     figures.begin(
         "member_matched_index",
         Kind::Gauge,
-        "Log index up to which the member has all entries on its disk.",
+        "Highest log index that the member has stored on disk.",
     );
     for member in known {
         figures.labelled(&[("member", &member.id)], member.matched);
@@ -128,7 +136,7 @@ fn members(figures: &mut Figures, status: &Status) {
     figures.begin(
         "member_alive",
         Kind::Gauge,
-        "1 when the member was heard of within an election timeout.",
+        "1 if the leader has heard from the member within an election timeout.",
     );
     for member in known {
         figures.labelled(&[("member", &member.id)], u8::from(member.alive));
@@ -139,12 +147,12 @@ fn log(figures: &mut Figures, status: &Status) {
     figures.gauge("log_first_index", "First index in the log.", status.log_first);
     figures.gauge("log_last_index", "Last index in the log.", status.log_last);
     figures.gauge("log_bytes", "Bytes of the log on disk.", status.log_bytes);
-    figures.gauge("log_segments", "Segments of the log.", status.log_segments);
+    figures.gauge("log_segments", "Number of log segment files.", status.log_segments);
     counters(figures, status, Category::Log);
     let p99 = seconds(Duration::from_micros(status.fsync_p99_us));
     figures.gauge(
         "log_fsync_p99_seconds",
-        "99th percentile of the last 256 fsyncs of the log, however old they are.",
+        "99th percentile latency of the last 256 log fsyncs, regardless of their age.",
         p99,
     );
     figures.gauge("snapshot_index", "Log index of the last snapshot.", status.snapshot_index);
@@ -160,17 +168,17 @@ fn log(figures: &mut Figures, status: &Status) {
 fn data(figures: &mut Figures, status: &Status) {
     figures.gauge(
         "engine_records",
-        "Records in the engine. With the disk engine an estimate, with overwritten ones.",
+        "Records in the storage engine. The disk engine's estimate includes overwritten records.",
         status.engine_records,
     );
     figures.gauge(
         "engine_payload_bytes",
-        "Bytes of data. With the disk engine an estimate, with overwritten ones.",
+        "Bytes of stored data. The disk engine's estimate includes overwritten records.",
         status.engine_payload_bytes,
     );
     figures.gauge(
         "engine_memory_bytes",
-        "Memory that the engine takes, estimated.",
+        "Estimated memory usage of the storage engine.",
         status.engine_memory_bytes,
     );
     figures.gauge("engine_disk_bytes", "Bytes of the engine's files.", status.engine_disk_bytes);
@@ -181,12 +189,12 @@ fn data(figures: &mut Figures, status: &Status) {
     );
     figures.gauge(
         "engine_runs",
-        "Sorted runs on the disk: a read of a rarely used key may look into each.",
+        "Sorted runs of the disk engine. An uncached read may have to search each run.",
         status.engine_runs,
     );
     figures.gauge(
         "memory_limit_bytes",
-        "Limit for writes that grow the data: the lowest of the members.",
+        "Effective memory limit for writes that add data: the lowest limit of any member.",
         status.max_memory_bytes,
     );
     figures.begin("keys", Kind::Gauge, "Keys per database.");
@@ -204,7 +212,7 @@ fn traffic(figures: &mut Figures, status: &Status) {
     counters(figures, status, Category::Keys);
     figures.counter(
         "cross_slot_requests_total",
-        "In a cluster without shards: requests that shards would refuse, estimated.",
+        "Estimated requests to an unsharded cluster that a sharded cluster would reject.",
         status.cross_slot.count,
     );
 }
@@ -221,26 +229,38 @@ fn backups(figures: &mut Figures, status: &Status) {
         ),
         (
             "backup_last_success_timestamp_seconds",
-            "When the cluster's last good scheduled backup was begun, as Unix time.",
+            "Start time of the cluster's last successful scheduled backup, as Unix time.",
             last.map(|last| last.at_ms / 1000),
         ),
-        ("backup_last_success_bytes", "Size of that backup.", last.map(|last| last.bytes)),
-        ("backup_last_success_index", "Log index of that backup.", last.map(|last| last.index)),
+        (
+            "backup_last_success_bytes",
+            "Size of the last successful scheduled backup.",
+            last.map(|last| last.bytes),
+        ),
+        (
+            "backup_last_success_index",
+            "Log index of the last successful scheduled backup.",
+            last.map(|last| last.index),
+        ),
         (
             "backup_failing",
-            "1 when an attempt has failed since that backup.",
+            "1 if a scheduled backup has failed since the last successful one.",
             backup.map(|backup| backup.history.failure.is_some().into()),
         ),
         (
             "backup_overdue",
-            "1 when there was no good backup for two intervals.",
+            "1 if no scheduled backup has succeeded for two backup intervals.",
             backup.map(|backup| backup.is_overdue.into()),
         ),
     ];
     for (name, help, number) in gauges {
         figures.gauge_if_known(name, help, number);
     }
-    figures.begin("backup_failures_total", Kind::Counter, "Failed attempts of all members.");
+    figures.begin(
+        "backup_failures_total",
+        Kind::Counter,
+        "Failed attempts at scheduled backups, on all members.",
+    );
     backup.into_iter().for_each(|backup| figures.labelled(&[], backup.history.failures));
 }
 
@@ -256,17 +276,17 @@ fn archive(figures: &mut Figures, status: &Status) {
         ),
         (
             "archive_lag_seconds",
-            "Age of the oldest entry that waits for the archive; 0 in an idle cluster.",
+            "Age of the oldest log entry that is waiting to be archived; 0 in an idle cluster.",
             archive.map(|archive| archive.lag_ms / 1000),
         ),
         (
             "archive_restorable_from_timestamp_seconds",
-            "Start of the newest span that can be restored, as Unix time.",
+            "Start of the latest point-in-time recovery window, as Unix time.",
             span.map(|(from, _)| from.at_ms / 1000),
         ),
         (
             "archive_restorable_to_timestamp_seconds",
-            "End of that span, as Unix time.",
+            "End of the latest point-in-time recovery window, as Unix time.",
             span.map(|(_, to)| to.at_ms / 1000),
         ),
     ];
@@ -276,9 +296,9 @@ fn archive(figures: &mut Figures, status: &Status) {
     let counts = archive.map(|archive| archive.counts).unwrap_or_default();
     for (name, help, number) in [
         ("archive_files_total", "Files that this node has added to the archive.", counts.files),
-        ("archive_bytes_total", "Bytes of those files.", counts.bytes),
-        ("archive_failures_total", "Attempts of this node that have failed.", counts.failures),
-        ("archive_gaps_total", "Gaps in the archive of which this node has learned.", counts.gaps),
+        ("archive_bytes_total", "Bytes that this node has added to the archive.", counts.bytes),
+        ("archive_failures_total", "Failed archiving attempts on this node.", counts.failures),
+        ("archive_gaps_total", "Gaps in the archive that this node has observed.", counts.gaps),
     ] {
         figures.begin(name, Kind::Counter, help);
         archive.into_iter().for_each(|_| figures.labelled(&[], number));

@@ -17,10 +17,15 @@ impl Status {
         all.extend(self.begun_moves().map(ToString::to_string));
         match layout.moves.len() - self.begun_moves().count() {
             0 => {}
-            1 => all.push("1 move waits".to_owned()),
-            waiting => all.push(format!("{waiting} moves wait")),
+            1 => all.push("1 move is queued".to_owned()),
+            waiting => all.push(format!("{waiting} moves are queued")),
         }
-        all.extend(layout.leaving.iter().map(|name| format!("{name} is removed when it is empty")));
+        all.extend(
+            layout
+                .leaving
+                .iter()
+                .map(|name| format!("{name} will be removed once it has no replicas")),
+        );
         all
     }
 
@@ -96,7 +101,7 @@ mod tests {
         assert_eq!(status.obstacles(), obstacles);
         assert_eq!(
             status.changes()[2..],
-            ["shard 3 gets a voter on n3, because so", "2 moves wait"]
+            ["shard 3 gets a voter on n3, because so", "2 moves are queued"]
         );
     }
 }

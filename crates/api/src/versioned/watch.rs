@@ -114,7 +114,7 @@ pub enum Notice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchRefusal {
     /// The stream has a watcher with this number.
-    #[error("the stream has a watcher with this ID already")]
+    #[error("the stream already has a watcher with this ID")]
     DuplicateId,
     /// No key can be in the range.
     #[error("the range is empty: its end must be above its first key")]
