@@ -92,8 +92,8 @@ pub fn leader(from: &Report) -> Finding {
 }
 
 pub(super) const BRING_BACK: &str = "restart or reconnect voters until a majority is reachable; \
-                                     if they are permanently lost, run `quorate recover \
-                                     --data-dir DIR --dry-run`";
+                                     if they are permanently lost, run \
+                                     `quorate recover --data-dir DIR --dry-run`";
 
 /// Whether `from` reaches enough voters.
 pub fn voters(from: &Report) -> Finding {

@@ -87,7 +87,7 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
 /// What is amiss in one shard, and not in the root as well.
 fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use<> {
     let copy = shard.lacks_copy.then(|| {
-        let found = "a change to users, functions or settings has not been applied";
+        let found = "a change to users, functions or settings is not applied yet";
         let advice = "a shard applies the change as soon as it accepts writes again: resolve the \
                       shard's alarm, or check the log of its leader";
         Finding::new("shard copies", State::Wrong, found, advice)
@@ -190,8 +190,8 @@ fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
         let found =
             format!("in {shards}, the data uses over a third of the memory limit of {limit}");
         let advice = "a split requires memory for a second copy of the shard. If the data will \
-                      grow, split the shard early; preview the split with `quorate shard grow \
-                      NUMBER --dry-run`";
+                      grow, split the shard early; preview the split with \
+                      `quorate shard grow NUMBER --dry-run`";
         Finding::new("shard sizes", State::Advice, found, advice)
     })
 }
@@ -284,9 +284,7 @@ mod tests {
             (&["shard3_read_only:full"], &["WRONG in shard 3, the member refuses writes: full"]),
             (
                 &["shard1_lacks_copy:1"],
-                &[
-                    "WRONG in shard 1, a change to users, functions or settings has not been applied",
-                ],
+                &["WRONG in shard 1, a change to users, functions or settings is not applied yet"],
             ),
             (
                 &["shard2_data_bytes:104857600", "shard3_data_bytes:2097152"],
