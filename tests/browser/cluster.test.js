@@ -97,7 +97,7 @@ test("the buttons do what quorate member does", async (t) => {
 
   await click(page, "Add a member");
   await submit(page, "Add", { addr: "nowhere" });
-  await sees(page.getByRole("dialog"), "is not an address");
+  await sees(page.getByRole("dialog"), "is not a valid address");
   await page.getByRole("checkbox").check();
   await confirm(page, "Add", { addr: fourth.addr });
   await sees(row(page, "n4"), /^learner$/);

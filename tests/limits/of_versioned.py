@@ -52,7 +52,7 @@ def a_reply_of_versioned_values(t: Trial, size: int) -> None:
     assert t.front().txn(Txn([Get(b"k")] * 128)) == [value] * 128
 
 
-@stated.REPLY.case("reply|answer", [HTTP], slack=64 * KIB, step=KIB, far=5)
+@stated.REPLY.case("JSON response would exceed", [HTTP], slack=64 * KIB, step=KIB, far=5)
 def a_reply_that_grows_sixfold_in_json(t: Trial, size: int) -> None:
     value = bytes(size // 128 // 6)
     t.prepare([["VKV.PUT", "k", value]])

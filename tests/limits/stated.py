@@ -46,7 +46,7 @@ TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MA
 WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands in a transaction; watched keys of a connection"))
 DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
 REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("one reply"),
-              http("one answer in JSON, which needs up to six bytes for a byte of a value"))
+              http("a JSON response"))
 DELIVERED = limit("stream-fields", "2,097,152", COMMANDS, "", row("fields and values that one `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` returns"))
 IDEMPOTENCY_KEY = limit("idempotency-key", "255", ONLY_HTTP, "IDEMPOTENCY_KEY_BYTES_MAX", row("an idempotency key"))
 IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_BYTES_MAX")
@@ -87,7 +87,7 @@ CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row
 PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("unanswered commands of a connection"))
 UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies of a connection", "1 MiB"))
 UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies of all connections"), row(CALLS_ROW),
-               http("answers not yet read, all connections"))
+               http("unread responses, all connections"))
 UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies of all connections"))
 UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
 WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("answers of at least 4 KiB that wait behind those"),
@@ -128,16 +128,16 @@ MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("mess
 PAIRS = limit("http-pairs", "524,287", ONLY_HTTP, "", http("pairs in one `POST /key`"))
 HTTP_COMMANDS = limit("http-commands", "16,384", ONLY_HTTP, "", http("commands in one request"))
 HTTP_ARGUMENTS = limit("http-arguments", "131,072", ONLY_HTTP, "", http("commands in one request"))
-HEAD = limit("http-head", "64 KiB", ONLY_HTTP, "HTTP_HEADER_BYTES_MAX", http("a request's head"))
-HEADERS = limit("http-headers", "100", ONLY_HTTP, "", http("a request's head"))
+HEAD = limit("http-head", "64 KiB", ONLY_HTTP, "HTTP_HEADER_BYTES_MAX", http("the request line and headers"))
+HEADERS = limit("http-headers", "100", ONLY_HTTP, "", http("the request line and headers"))
 LINGER = limit("http-discarded", "40 MiB", ONLY_HTTP, "HTTP_LINGER_BYTES_MAX", http("A request may be refused before its body has arrived"))
 LISTED_KEYS = limit("http-listed-keys", "1000", ONLY_HTTP, "", http("keys and prefixes together"))
 LISTED_VERSIONED = limit("http-listed-versioned-keys", "10,000", ONLY_HTTP, "", http("| `limit` | 1 to"))
 EVENT_READERS = limit("http-event-readers", "1024", ONLY_HTTP, "", http("readers of `/v1/events`"))
-HTTP_EVENTS = limit("http-unread-events", "256 MiB", ONLY_HTTP, "", http("events of watches not yet read, all connections"))
-HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("a head's arrival", "20"), stranger("HTTP", "20"))
+HTTP_EVENTS = limit("http-unread-events", "256 MiB", ONLY_HTTP, "", http("unread watch events, all connections"))
+HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("time to send the headers", "20"), stranger("HTTP", "20"))
 STALL_TIME = limit("http-stall-time", "75", ONLY_HTTP, "", http("a stalled request or response"))
-IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("a connection between two requests"),
+IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time between requests"),
                   elsewhere=("crates/http/src/tests/limits.rs::a_connection_outlives_what_clients_and_balancers_keep_but_not_for_ever",
                              "it would wait for ten minutes"))
 

@@ -89,6 +89,6 @@ fn an_operator_sets_sees_changes_and_removes_the_policy() {
     cluster.kill(&[victim]);
     until("the doctor names the member without a vote", LONG, || {
         let said = run(&["doctor", "--addr", &addr]).out;
-        if said.contains("while n4 has all data and no vote") { Ok(()) } else { Err(said) }
+        if said.contains("the learner n4 could replace it") { Ok(()) } else { Err(said) }
     });
 }

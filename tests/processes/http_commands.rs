@@ -88,14 +88,14 @@ fn a_request_that_can_not_be_run_runs_none_of_its_commands() {
     let (addr, set) = (cluster.addr(0), json!(["SET", "k", "v"]));
     let long = vec!["DEL"; 131_072];
     for (command, why) in [
-        (json!(["subscribe", "c"]), "SUBSCRIBE is for a connection"),
+        (json!(["subscribe", "c"]), "SUBSCRIBE requires a persistent connection"),
         (json!(["CLIENT", "reply", "off"]), "CLIENT REPLY"),
-        (json!(["HELLO", 2]), "HELLO has no meaning"),
+        (json!(["HELLO", 2]), "HELLO is not supported"),
         (json!(["WAIT", 9, 0]), "WAIT could wait"),
         (json!(["EXEC"]), "\"transaction\""),
         (json!([]), "must have a name"),
         (json!(["GET", 1.5]), "a string, an integer"),
-        (json!(["GET", {"base64": "?"}]), "not base64"),
+        (json!(["GET", {"base64": "?"}]), "not valid padded base64"),
         (json!(long), "more than 131072 arguments"),
     ] {
         let answer = post(addr, "", &json!({"commands": [set, command]}));

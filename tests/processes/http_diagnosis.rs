@@ -138,7 +138,7 @@ fn the_doctor_of_a_follower_says_what_the_command_says_and_needs_no_leader() {
     let advice = wait_for("voters", "wrong")["advice"].to_string();
     assert!(advice.contains(&format!("quorate member replace {other}")), "{advice}");
     let found = wait_for("links", "wrong")["found"].to_string();
-    assert!(found.contains(&format!("does not reach {other}")), "{found}");
+    assert!(found.contains(&format!("cannot reach {other}")), "{found}");
     cluster.pause(leader);
-    assert_eq!(wait_for("leader", "wrong")["found"], "nobody leads");
+    assert_eq!(wait_for("leader", "wrong")["found"], "no leader is known");
 }

@@ -166,7 +166,7 @@ fn a_transaction_has_one_revision_and_takes_effect_once_under_its_key() {
     for (wrong, why) in [
         (r#"{"if":[{"key":"a"}]}"#, "exactly one of"),
         (r#"{"if":[{"key":"a","version":1,"op":"<="}]}"#, "The op of"),
-        (r#"{"then":[{"delete":{}}]}"#, "Name the keys"),
+        (r#"{"then":[{"delete":{}}]}"#, "The key range is invalid"),
         (r#"{"then":[{"put":{"key":"a","value":"","leese":1}}]}"#, "unknown field"),
         (r#"{"then":[{"put":{"key":"a","value":1}},{"delete":{"key":"a"}}]}"#, "duplicate key"),
         (&flood, "too many operations"),

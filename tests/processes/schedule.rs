@@ -137,7 +137,7 @@ fn each_interval_has_one_backup_through_kills_and_the_newest_is_restored() {
         let findings =
             http::get(cluster.addr(cluster.followers()[0]), "/v1/doctor").unwrap().text();
         assert!(findings.contains(r#""backups""#), "{findings}");
-        assert!(!findings.contains("the schedule of"), "{findings}");
+        assert!(!findings.contains("has no backup schedule"), "{findings}");
 
         cluster.kill(&[leader]);
         next_backup(&cluster, cluster.leader());

@@ -21,7 +21,7 @@ fn of_several_addresses_one_that_serves_is_asked() {
         done(&[command, &["--addr", &list]].concat());
     }
     let doctor = run(&["doctor", "--addr", &list]).out;
-    assert!(doctor.contains("2 of 3 voters are there"), "{doctor}");
+    assert!(doctor.contains("2 of 3 voters are reachable"), "{doctor}");
     let removed = done(&["member", "remove", "n1", "--addr", &list]);
     assert!(removed.contains("Two voters are left"), "{removed}");
 

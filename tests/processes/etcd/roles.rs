@@ -202,7 +202,7 @@ fn no_role_is_given_while_a_member_would_drop_it_and_no_login_is_demanded_that_r
         (cluster.status(0)?.number("/format") > 3).then_some(()).ok_or("no".into())
     });
     etcdctl.done("user grant-role root root");
-    etcdctl.refused("auth enable", "could not log in");
+    etcdctl.refused("auth enable", "unable to log in");
 }
 
 /// Waits without a login, which the cluster's helpers don't have.

@@ -30,7 +30,7 @@ fn an_answer_that_is_too_large_is_refused_without_being_built() {
     let ranges = vec![json!({"request_range": {"key": "cGxhaW4="}}); 128];
     let body = json!({ "success": ranges }).to_string();
     let refused = http::request(addr, "POST /v3/kv/txn", &[], body.as_bytes()).unwrap();
-    assert!(refused.status == 429 && refused.text().contains("ask for less"), "{}", refused.status);
+    assert!(refused.status == 429 && refused.text().contains("set a limit"), "{}", refused.status);
     assert!(refused.header("content-security-policy").unwrap().contains("frame-ancestors 'none'"));
     let grown = peak(&mut cluster) - before;
     assert!(grown < 128, "the node has grown by {grown} MiB");

@@ -85,8 +85,8 @@ fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
     alarm(&addr, "not-serving", |it| it["shards"] == json!([2]));
     let status = [
         "exit Some(1)",
-        "in shard 2, n3 does not serve: no leader is known",
-        "in shard 2, n1 is no member yet",
+        "in shard 2, n3 does not serve clients: no leader is known",
+        "in shard 2, n1 is waiting to join",
         "ALARM not-serving: in shard 2, writes are refused",
     ];
     sees(&status, || said(&addr, &["status"]));
@@ -189,8 +189,8 @@ fn a_machine_that_lacks_a_shard_shows_it_and_when_it_has_no_leader() {
             let text =
                 if is_command { said(&lacking, &["doctor"]) } else { page(&lacking, "/v1/doctor") };
             let is_false =
-                ["unlike in", "nobody leads", "no member yet"].map(|it| text.contains(it));
-            if text.contains("each votes in") && is_false == [false; 3] {
+                ["unlike in", "nobody leads", "no leader is known", "waiting to join"].map(|it| text.contains(it));
+            if text.contains("each node votes in") && is_false == [false; 4] {
                 Ok(())
             } else {
                 Err(text)

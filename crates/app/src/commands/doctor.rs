@@ -61,7 +61,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
                 "cluster",
                 State::Wrong,
                 advice::on_tls(text.clone()),
-                "start the node, or ask another one (--addr)",
+                "start the node, or connect to another node with --addr",
             )]
         }
     };
@@ -77,8 +77,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let wrong = findings.iter().filter(|finding| finding.state == State::Wrong).count();
     match wrong {
         0 => Ok(()),
-        1 => Err(Failure::Other("1 thing is wrong".to_owned())),
-        more => Err(Failure::Other(format!("{more} things are wrong"))),
+        1 => Err(Failure::Other("1 check failed".to_owned())),
+        more => Err(Failure::Other(format!("{more} checks failed"))),
     }
 }
 
@@ -197,23 +197,25 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
 fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
     let (report, id) = (met.report.as_ref().ok()?, &met.id);
     let (found, advice) = if report.cluster.is_empty() {
-        let advice = format!("let it take the place of {id}: `quorate member replace {id}`");
+        let advice =
+            format!("to replace the member {id} with this node, run `quorate member replace {id}`");
         ("is in no cluster".to_owned(), advice)
     } else if report.cluster != from.cluster {
         let advice = if from.leader != 0 && from.trouble.is_empty() {
             format!(
-                "if it is meant to be {id}: stop it, empty its data directory, start it without \
-                 --bootstrap, and run: `quorate member replace {id}`"
+                "if this node should be {id}, stop it, empty its data directory, start it without \
+                 --bootstrap, and run `quorate member replace {id}`"
             )
         } else {
-            "it may have been recovered from this cluster, and have the only copy of later writes: \
-             ask it, too, before you empty or recover any data directory"
+            "this node may have been recovered from the cluster that you are checking, and may \
+             hold the only copy of later writes. Check the node's status before you empty or \
+             recover any data directory"
                 .to_owned()
         };
         (format!("is in another cluster, {}", report.cluster), advice)
     } else if report.node != met.node && report.id != *id {
-        let advice = format!("if {id} is gone for good: `quorate member remove {id}`");
-        ("is another member".to_owned(), advice)
+        let advice = format!("if {id} is permanently lost, run `quorate member remove {id}`");
+        ("is a different member of this cluster".to_owned(), advice)
     } else {
         return None;
     };
@@ -228,8 +230,8 @@ fn answers(met: &MemberReport) -> Finding {
             &format!("{} answers", met.id),
             State::Wrong,
             advice::on_tls(text.clone()),
-            "is its process there, and does its --advertise name an address that is reached from \
-             here?",
+            "check that the node is running, and that its --advertise address is reachable from \
+             this host",
         ),
     }
 }
@@ -249,8 +251,8 @@ fn disk(dir: &Path) -> Vec<Finding> {
         Ok(_) if quorate::env::real::env().disk.is_in_memory(dir) => Finding::new(
             &what,
             State::Advice,
-            "a file system in memory".to_owned(),
-            "what is written there is gone with the power: give a directory on a disk",
+            "the directory is on an in-memory file system".to_owned(),
+            "a power failure would erase this data; use a directory on persistent storage",
         ),
         Ok(mut took) => {
             took.sort_unstable();
@@ -260,14 +262,11 @@ fn disk(dir: &Path) -> Vec<Finding> {
             let (p50, p99) = (at(50).unwrap_or_default(), at(99).unwrap_or_default());
             let us = u64::try_from(p99.as_micros()).unwrap_or(u64::MAX);
             let [p50, p99] = [p50, p99].map(duration::rounded);
-            judged_fsync(&what, us, format!("p50 {p50}, p99 {p99} ({SYNCS} of 4 KiB)"))
+            judged_fsync(&what, us, format!("p50 {p50}, p99 {p99} ({SYNCS} writes of 4 KiB)"))
         }
-        Err(error) => Finding::new(
-            &what,
-            State::Wrong,
-            error.to_string(),
-            "give a directory that can be written",
-        ),
+        Err(error) => {
+            Finding::new(&what, State::Wrong, error.to_string(), "specify a writable directory")
+        }
     };
     let mut findings = vec![measured];
     if let Ok(stat) = rustix::fs::statvfs(dir) {
@@ -363,7 +362,7 @@ mod tests {
         let findings = cluster(&report, &[]);
         let [only] = findings.as_slice() else { panic!("{findings:?}") };
         assert_eq!(only.state, State::Wrong);
-        assert_eq!(only.found, "n4 is in no cluster, and waits: 2 of 3 nodes are there: n1, n4");
+        assert_eq!(only.found, "n4 is in no cluster yet, and is waiting: 2 of 3 nodes are there: n1, n4");
     }
 
     #[test]
