@@ -48,6 +48,7 @@
 //! To run a node on the current thread, as the `quorate` binary does, use [`Server`] instead of
 //! [`Builder`].
 
+#[doc(hidden)]
 pub mod address;
 mod audit;
 pub mod blocking;
@@ -69,7 +70,6 @@ mod members;
 mod node;
 mod pacer;
 mod places;
-#[doc(hidden)]
 mod plan;
 mod scan;
 mod server;
