@@ -1,5 +1,5 @@
-//! Who belongs to a group: the voters, the learners and, during a joint change, the outgoing
-//! voters.
+//! Defines the membership of a Raft group: its voters, its learners and, during joint consensus,
+//! its outgoing voters.
 
 use bytes::Bytes;
 use raft::eraftpb::{

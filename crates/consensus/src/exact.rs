@@ -1,4 +1,4 @@
-//! Reads of files that give all that was asked for, or fail.
+//! Reads an exact number of bytes from a file, and treats a short read as an error.
 
 use quorate_env::DiskFile;
 

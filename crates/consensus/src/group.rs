@@ -1,13 +1,15 @@
-//! One Raft group on this node: raft-rs behind an interface of our own.
+//! Runs this node's member of one Raft group, and hides raft-rs behind Quorate's own interface.
 //!
 //! No other module uses raft-rs directly. A group has no clock, no network and no thread: its owner
 //! feeds ticks, messages and log completions, and carries out what [`Group::advance`] returns. This
 //! module decides when to send, write and apply:
 //!
-//! - A leader sends its messages before its own fsync, and counts itself only after it.
-//! - A follower's messages wait for the fsync that they promise. Heartbeat responses don't: they
-//!   promise only a term, and every read would otherwise wait for a slow disk.
-//! - Committed entries come out once, in order, after the local disk has them.
+//! - A leader sends its messages before its own fsync, but counts itself towards the quorum only
+//!   after the fsync.
+//! - A follower holds back a message until the state that it acknowledges is synced. Heartbeat
+//!   responses are exempt: they confirm only a term, and delaying them would make every read wait
+//!   for a slow disk.
+//! - Committed entries are returned once, in order, after they are durable on the local disk.
 
 mod advance;
 mod blocking;
@@ -44,14 +46,15 @@ pub use compaction::Fetch;
 pub use guard::{Doubted, HeldBack};
 pub use members::Progress;
 
-/// The timing of a group. The same on every member.
+/// The Raft timing parameters of a group. All members must use the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// The shortest time between two calls of [`Group::tick`].
+    /// The length of a Raft tick: the minimum interval between calls of [`Group::tick`].
     pub tick: Duration,
-    /// Ticks without a leader after which a member asks for votes (up to twice that).
+    /// The minimum election timeout in ticks. A member without a leader starts an election after a
+    /// random time between this value and twice this value.
     pub election_ticks: u32,
-    /// Ticks between heartbeats.
+    /// The interval between the leader's heartbeats, in ticks.
     pub heartbeat_ticks: u32,
 }
 
@@ -69,13 +72,14 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// The shortest time after which a member looks for a new leader.
+    /// Returns the minimum time without a leader after which a member starts an election.
     pub fn election_timeout(&self) -> Duration {
         self.tick * self.election_ticks
     }
 
-    /// A time limit that outlasts a change of leaders: `usual`, or more if ticks are long. That
-    /// takes two election timeouts until a split vote is repeated, and one for the vote itself.
+    /// Returns a timeout that is long enough for a leader change: the larger of `usual` and three
+    /// election timeouts. Two timeouts cover the wait until a split vote is retried, and one covers
+    /// the vote itself.
     pub fn outlasting_election(&self, usual: Duration) -> Duration {
         usual.max(self.election_timeout() * 3)
     }

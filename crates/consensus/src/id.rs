@@ -1,4 +1,5 @@
-//! Types for the numbers of a replicated log, so that no two of them can be confused.
+//! Defines distinct types for the IDs, indexes and terms of a replicated log, so that the compiler
+//! catches mix-ups.
 
 use std::fmt;
 

@@ -1,12 +1,12 @@
-//! The leader's lease: for a limited time it may answer reads alone. This relies on a limit on how
-//! much the rates of clocks differ.
+//! Implements the leader lease, during which the leader may serve reads without contacting a
+//! quorum. The lease relies on a bound on clock drift between members.
 //!
-//! A follower that hears from a leader grants no other candidate a vote until an election timeout
-//! has passed on *its* monotonic clock. The leader counts from the moment at which it *sent* the
-//! message that a quorum then acknowledged. That is earlier than the moment at which any of them
-//! received it. It subtracts what the clocks' rates may differ by ([`RATE_BOUND_PERCENT`]). The
-//! `in_lease()` of raft-rs counts ticks from the receipt of answers, which is unsafe. See Ongaro's
-//! thesis, section 6.4.1.
+//! After a message from the leader, a follower votes for no other candidate until an election
+//! timeout has passed on *its* monotonic clock. The leader starts the lease at the time at which it
+//! *sent* the message that a quorum then acknowledged, which is before any follower received it.
+//! The lease is shortened by the maximum drift ([`RATE_BOUND_PERCENT`]). The `in_lease()` of
+//! raft-rs counts ticks from the receipt of responses, which is unsafe. See Ongaro's thesis,
+//! section 6.4.1.
 
 use std::time::Duration;
 

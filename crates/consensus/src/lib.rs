@@ -1,7 +1,8 @@
-//! One order of opaque entries: the log, the Raft group, its peers and its snapshots.
+//! Replicates a totally ordered sequence of opaque entries. This crate contains the write-ahead
+//! log, the Raft group, the peer connections and the snapshot files.
 //!
-//! The only crate that uses raft-rs. It never looks into an entry: only the node crate knows what
-//! entries mean.
+//! No other crate uses raft-rs. This crate never interprets the content of an entry; the crates
+//! above it do.
 
 pub mod codec;
 pub mod configuration;

@@ -1,5 +1,5 @@
-//! The log: makes entries, votes and purge points of any number of groups durable before they
-//! count.
+//! Implements the write-ahead log, which persists the entries, votes and purge points (compaction
+//! indexes) of any number of Raft groups.
 //!
 //! It does not know what an entry means, and does not decide what is committed. It never blocks or
 //! fsyncs on the caller's thread (except in [`Log::open`], [`Log::entries`] and
@@ -7,23 +7,25 @@
 //!
 //! # Order of writes
 //!
-//! Callers [`Log::submit`] batches. While a write is under way, batches queue up; the next write
-//! takes them all, with one gather write and one fsync. So at any moment **at most one write is not
-//! durable**. Each write ends with an end record. Each record names the position up to which
-//! everything was durable when it was written (the *durable mark*). Each segment was zero before.
-//! Recovery relies on these four facts: see `torn_write` for how it tells a clean end, a torn
-//! write, doubt and damage apart, and `recovery` for what must be written again before it counts.
+//! Callers [`Log::submit`] batches. Batches queue up while a write is in progress, and the next
+//! write stores them all with one vectored write and one fsync. So at any moment **at most one
+//! write is not durable**. Each write ends with an end record. Each record contains the position up
+//! to which the log was durable when the record was written (the *durable mark*). Each segment is
+//! initially filled with zeros. Recovery relies on these four facts: see `torn_write` for how it
+//! classifies the end of the log, and `recovery` for the records that it must rewrite before
+//! trusting them.
 //!
 //! A write never spans two segments. A new segment starts with the state of every group, so an old
 //! one is needed only for its entries, and is removed as soon as they are purged or replaced.
 //!
 //! # Full and failing disks
 //!
-//! Writes go only into allocated space: the rest of the segment in use, then the spare. When there
-//! is no space for a new spare, [`Log::has_space`] says so *before* something is proposed, and
-//! keeps a reserve for votes. It tries again from time to time. A submitted batch is never refused
-//! for lack of space: it waits. A failed write or fsync closes the log for good. Only a restart may
-//! find out what is on the disk, because it writes the uncertain end of the log again.
+//! The log writes only into preallocated space: the rest of the active segment, then a spare
+//! segment. If a new spare can't be allocated, [`Log::has_space`] reports this *before* an entry is
+//! proposed, and a reserve remains for votes. The allocation is retried periodically. A submitted
+//! batch is never rejected for lack of space; it waits. A failed write or fsync closes the log
+//! permanently. Only a restart can establish what is on disk, because recovery rewrites the
+//! uncertain end of the log.
 
 mod ballast;
 mod batch;

@@ -1,5 +1,5 @@
-//! Raft messages between members, in a format of our own instead of raft-rs' protobuf
-//! (RUSTSEC-2024-0437).
+//! Encodes and decodes Raft messages in a custom format, which avoids the protobuf decoder of
+//! raft-rs (RUSTSEC-2024-0437).
 //!
 //! A message is `kind, from, to, term, log term, index, commit, commit term, reject hint, flags`,
 //! then the fields that its flags announce. Proposals and read requests are not messages here: they

@@ -1,4 +1,5 @@
-//! What a group reports to an observer. Only the simulator, tests and the demo use this.
+//! Defines the events that a Raft group reports to an observer. Only the simulator, the tests and
+//! the demo install observers.
 
 use crate::{Index, NodeId, Term};
 

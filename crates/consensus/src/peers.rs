@@ -1,11 +1,12 @@
-//! Connections between members: framed TCP with a codec of our own.
+//! Manages the TCP connections between members, which use a custom framing protocol.
 //!
-//! Each member opens two connections to every other one, and sends only on those that it has
-//! opened. The *control* link is for urgent messages (heartbeats, votes, read requests), and the
-//! *bulk* link for large ones (appends, snapshots), so that a large entry never delays a heartbeat.
-//! The other end answers only with beats, so that both notice when the other has disappeared.
-//! Messages may be lost when a link breaks, and those on one link may overtake those on the other.
-//! Raft can handle both. On one link they keep their order until the sender restarts.
+//! Each member opens two connections, called links, to every other member, and sends messages only
+//! on the links that it opened. The *control* link carries urgent messages (heartbeats, votes, read
+//! requests) and the *bulk* link carries large ones (appends, snapshots), so that a large entry
+//! never delays a heartbeat. The accepting side sends only keepalives, so that both sides can
+//! detect a dead peer. Messages may be lost when a link breaks, and may be reordered between the
+//! two links; Raft tolerates both. Within one link, messages stay in order until the sender
+//! restarts.
 
 mod beat;
 mod cluster_id;

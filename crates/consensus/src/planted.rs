@@ -1,4 +1,5 @@
-//! Bugs that can be switched on, one at a time, to prove that the simulator finds them.
+//! Defines deliberate bugs that can be enabled one at a time to verify that the simulator detects
+//! them.
 //!
 //! Only the simulator's own tests use the feature `planted-bugs`. Without it no bug can be switched
 //! on: [`is`] is constantly false, and the compiler drops the code behind it.

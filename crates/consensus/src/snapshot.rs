@@ -1,8 +1,9 @@
-//! Snapshots: a frozen state in one durable file with checksums, and its transfer to another
-//! member.
+//! Stores a point-in-time copy of the state in one durable, checksummed file, and transfers that
+//! file to other members.
 //!
-//! A file becomes visible only when it is complete: temporary name, sync, rename, directory sync.
-//! Only then may the log be cut. Only the node crate knows what the bytes mean.
+//! A snapshot becomes visible only when it is complete: the file is written under a temporary name,
+//! synced and renamed, and then its directory is synced. Only then may the log be compacted. This
+//! crate does not interpret the snapshot's content.
 
 mod file;
 mod receive;

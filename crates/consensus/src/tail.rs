@@ -1,4 +1,5 @@
-//! The newest entries of a group's log in memory, as raft-rs' `Storage`.
+//! Implements the `Storage` trait of raft-rs, and caches the newest entries of a group's log in
+//! memory.
 //!
 //! raft-rs reads its log synchronously. Recent entries are answered from memory. Older ones that a
 //! slow follower needs are read on another thread (`LogTemporarilyUnavailable`). After a restart,

@@ -1,8 +1,8 @@
-//! One function for fuzzers: it gives bytes from a connection or a disk to every decoder of this
-//! crate.
+//! Provides the fuzzing entry point, which feeds arbitrary network or disk bytes to every decoder
+//! in this crate.
 //!
-//! Each decoder must refuse or understand them. None may panic, loop, or allocate more than it was
-//! given.
+//! Each decoder must either reject or decode the input. It must not panic, loop forever, or
+//! allocate more than the size of the input.
 
 use bytes::{Bytes, BytesMut};
 

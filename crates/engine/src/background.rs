@@ -1,5 +1,5 @@
-//! The part of the contract that only engines with a device have: reading ahead, flushing and
-//! compacting on other threads.
+//! Defines the interface for the background work of disk-backed engines: prefetching, flushing and
+//! compaction on other threads.
 
 use crate::engine::EngineError;
 use crate::work::{Fetch, Fetched, Prefetch, Work};

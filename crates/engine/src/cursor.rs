@@ -1,4 +1,4 @@
-//! Takes the records of a layer one by one, for merging it with another layer.
+//! Iterates over the records of one storage layer, so that they can be merged with another layer.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! The disk engine: for data that outgrows memory, and for restarts that open at once.
+//! Implements the disk engine, which supports data sets larger than memory and restarts without
+//! loading the data.
 //!
 //! ```text
 //!                    cache      records read or written lately, by key
@@ -9,21 +10,22 @@
 //!                    base       a tree of sorted tables: what is durable, with its applied index
 //! ```
 //!
-//! A lookup asks these in turn (`marks` only for a write that replaces a record); all but the base
-//! are memory. So writing never waits for the device, and a caller that must not wait
-//! ([`Engine::resident`]) learns when only the base can answer. Flushing, compaction and reads of
-//! the base are handed out as work for other threads ([`Background::take_work`],
-//! [`Background::fetch`]).
+//! A lookup checks these layers in order (`marks` only for a write that replaces a record). All
+//! layers except the base are in memory, so writes never wait for the device, and a caller that
+//! must not block ([`Engine::resident`]) is told when a lookup needs the base. The engine hands
+//! flushes, compactions and reads of the base to its owner to run on other threads
+//! ([`Background::take_work`], [`Background::fetch`]).
 //!
-//! The Raft log is the write-ahead log. When `recent` has grown, it is frozen (O(1)) and written as
-//! sorted tables in one atomic step that carries its applied index. Only then does
-//! [`Engine::durable_applied`] move, and the log may be cut up to there. A crash loses what was in
-//! memory, but the log still has it. If the state is not sealed yet, a crash removes all of it.
+//! The Raft log is the write-ahead log. When `recent` is large enough, it is frozen in O(1) and
+//! written as sorted tables, atomically with its applied index. Only then does
+//! [`Engine::durable_applied`] advance, allowing the log to be compacted up to that index. A crash
+//! loses the in-memory layers, which the log can restore. A state that has not been sealed (marked
+//! complete) is discarded entirely after a crash.
 //!
-//! A full disk loses nothing either. What could not be flushed stays in memory. The tree is closed
-//! and opened again, which removes half-written files, unless a view keeps it open. The flush is
-//! repeated when [`Background::checkpoint`] asks for it. Until then [`Background::has_space`] says
-//! no once memory holds enough.
+//! A full disk loses no data either: records that could not be flushed stay in memory. Unless a
+//! view keeps the tree open, the tree is reopened to remove partially written files. The flush is
+//! retried on [`Background::checkpoint`]. Until then, [`Background::has_space`] returns false once
+//! enough unflushed data has accumulated.
 
 mod base;
 mod below;

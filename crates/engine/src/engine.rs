@@ -1,4 +1,5 @@
-//! The contract of an engine. The executable form of every "Must:" is in [`crate::testing::suite`].
+//! Defines the traits that a storage engine implements. [`crate::testing::suite`] tests every
+//! requirement that is marked "Must:".
 
 use std::borrow::Cow;
 use std::ops::{ControlFlow, Deref, Range};

@@ -1,4 +1,5 @@
-//! Creates and opens a node's engines: the one choice between keeping data in memory and on disk.
+//! Creates and opens a node's storage engines. Only this module chooses between the memory engine
+//! and the disk engine.
 
 use std::fmt;
 use std::path::Path;

@@ -1,16 +1,15 @@
-//! Ranges of keys in which no record is left, so that a visit does not pass the same deleted
-//! records again and again.
+//! Remembers *gaps*, key ranges that contain only tombstones, so that range scans can skip them.
 //!
-//! A deleted record leaves a tombstone: on disk until the last level of the tree is rewritten, in a
-//! trial until it ends. A visit passes each tombstone to find the next record. Housekeeping takes
-//! the first expired keys of a range over and over, and users do the same with a queue. Each time
-//! they would pass everything that was taken before, so the cost would grow quadratically. Instead,
-//! a visit that has passed many tombstones remembers the gap, and the next visit skips it.
+//! A deleted record leaves a tombstone, which remains on disk until the tree's last level is
+//! rewritten, or in a trial execution until the trial ends. A scan must step over each tombstone.
+//! Expiry repeatedly removes the first keys of a range, and so do clients that consume a queue.
+//! Each scan would traverse all earlier deletions, making the total cost quadratic. Instead, a scan
+//! that traverses many tombstones records the gap, and later scans skip it.
 //!
-//! Gaps are known to one process only, are found again after a restart, and change no answer.
-//! Invariant: no record is in a known gap, because a put splits the gap that it falls into. A
-//! frozen view finds gaps as well, but reports them later. Until then the engine notes the keys
-//! that are put, and ignores a reported gap that contains one of them.
+//! Gaps are local to the process, are rediscovered after a restart, and never affect results.
+//! Invariant: a known gap contains no record, because a put splits the gap that it falls into.
+//! Views also discover gaps, but report them later. In the meantime the engine tracks the keys that
+//! are put, and discards any reported gap that contains such a key.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! An engine that is lent to a trial on the thread that owns it. The trial reads the state
-//! directly, not through a view: a living view would make every later write copy what it changes.
+//! Lends an engine to a trial execution on the engine's own thread. The trial reads the state
+//! directly, because an open view would force later writes to copy the data that they modify.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,9 +1,9 @@
-//! The storage engine: an ordered map of bytes that survives a crash.
+//! Provides the storage engines, which implement a crash-safe ordered map of byte strings.
 //!
-//! An engine knows nothing of keys, types or time. It stores records, finds them in byte order, and
-//! gives frozen views. The Raft log is the write-ahead log: an engine never syncs on the hot path.
-//! It stores the applied index in the same atomic batch, and reports up to which index its state is
-//! durable.
+//! An engine is unaware of user keys, data types and time. It stores records, scans them in byte
+//! order, and provides immutable point-in-time views. The Raft log is the write-ahead log, so an
+//! engine never syncs on the hot path. It stores the applied index atomically with each batch, and
+//! reports the index up to which its state is durable.
 
 pub mod background;
 mod cursor;

@@ -1,4 +1,4 @@
-//! The memory engine: an ordered, persistent B+tree, copied on write.
+//! Implements the memory engine as a copy-on-write B+tree.
 //!
 //! ```text
 //!   live root ──► inner ──► inner ──► leaf: fingerprints | keys and short values | long values
@@ -6,9 +6,9 @@
 //!                       down to it (3 or 4 nodes), and the view keeps the old ones
 //! ```
 //!
-//! A view is a clone of the root. Nothing is ever merged back, and no table ever grows as a whole:
-//! the longest pause is copying the nodes on one path from the root to a leaf. What a view or
-//! [`Engine::reset`] leaves behind is freed by [`Engine::maintain`] (see `reclaim.rs`).
+//! A view is a clone of the root. There is no merge step and no table to resize, so the longest
+//! pause is the time to copy one path from the root to a leaf. [`Engine::maintain`] frees the nodes
+//! that a dropped view or [`Engine::reset`] leaves unused (see `reclaim.rs`).
 //!
 //! It never touches a disk: its durability comes from the log and from snapshots.
 

@@ -1,4 +1,4 @@
-//! Changes of a few bytes in a long value, whose cost must not grow with the value's length.
+//! Modifies a few bytes of a long value, at a cost that must not grow with the value's length.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
-//! Failpoints of the disk engine: steps at which a test can kill the process.
+//! Defines the disk engine's failpoints, at which a test can kill the process.
 //!
-//! Tests kill the process at every file operation that goes through `quorate-env`. But the tree
-//! writes its files itself, so the engine names those of its own steps that a crash must not be
-//! able to split. Never part of the product: without the cargo feature `failpoints` nothing is
-//! called, and no release build has that feature.
+//! Crash tests kill the process at every file operation that goes through `quorate-env`. The LSM
+//! tree does its own file I/O, so the engine declares explicit failpoints in the operations that
+//! must be crash-atomic. Failpoints do nothing without the cargo feature `failpoints`, which
+//! release builds never enable.
 
 /// The moment within a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

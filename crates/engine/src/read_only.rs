@@ -1,4 +1,4 @@
-//! A read-only stand-in for an engine, while the engine itself is on another thread.
+//! Provides a read-only substitute for an engine while the engine is on another thread.
 
 use bytes::Bytes;
 

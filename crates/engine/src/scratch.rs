@@ -1,4 +1,5 @@
-//! An engine on top of a view, to try something out: dropping it forgets what was written.
+//! Implements a temporary writable engine on top of a view, for trial executions. Dropping the
+//! engine discards its writes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Tools for tests, fuzzing and benchmarks. A node uses none of them.
+//! Provides tools for tests, fuzzers and benchmarks. Production code does not use them.
 
 mod attended;
 mod mirror;

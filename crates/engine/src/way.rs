@@ -1,4 +1,4 @@
-//! The two directions in which records are visited.
+//! Defines the direction of a range scan: ascending or descending.
 
 use std::cmp::Ordering;
 

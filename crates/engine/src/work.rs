@@ -1,5 +1,5 @@
-//! Work that an engine wants done on another thread. The engine has no threads of its own; its
-//! owner decides.
+//! Defines the background jobs that an engine hands to its owner. An engine has no threads, so the
+//! owner decides where the jobs run.
 
 use std::fmt;
 use std::ops::Range;

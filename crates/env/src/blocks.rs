@@ -1,10 +1,10 @@
-//! Blocks: memory that can be written to a file without the page cache.
+//! Provides aligned buffers for direct I/O, which bypasses the page cache.
 
-/// Direct writes must be aligned to this, in the file and in memory. It is a multiple of the block
-/// size of any device, and no file system needs more.
+/// The alignment of file offsets and buffers for direct I/O. It is a multiple of every device's
+/// block size, and no file system requires more.
 pub const BLOCK_BYTES: usize = 4096;
 
-/// Whole blocks, aligned as [`crate::DiskFile::write_blocks`] needs them, filled from the front.
+/// A fixed-capacity buffer of disk blocks, aligned for [`crate::DiskFile::write_blocks`].
 pub struct Blocks {
     /// Has one block more than needed, so that the first block can be aligned. Never reallocated.
     memory: Vec<u8>,
@@ -13,7 +13,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Memory for `blocks` blocks, all empty.
+    /// Creates an empty buffer with a capacity of `blocks` blocks.
     #[must_use]
     pub fn new(blocks: usize) -> Self {
         let memory = vec![0; (blocks + 1) * BLOCK_BYTES];
@@ -21,13 +21,13 @@ impl Blocks {
         Self { memory, start, len: 0 }
     }
 
-    /// `blocks` blocks of zeros.
+    /// Creates a buffer that is filled with `blocks` blocks of zeros.
     #[must_use]
     pub fn zeros(blocks: usize) -> Self {
         Self { len: blocks * BLOCK_BYTES, ..Self::new(blocks) }
     }
 
-    /// Adds as many of `bytes` as there is space for, and returns their number.
+    /// Appends as much of `bytes` as fits, and returns the number of bytes appended.
     pub fn push(&mut self, bytes: &[u8]) -> usize {
         let end = self.end();
         let from = self.start + self.len;
@@ -50,7 +50,7 @@ impl Blocks {
         self.len = len;
     }
 
-    /// The bytes that were added.
+    /// Returns the filled part of the buffer.
     #[must_use]
     pub fn filled(&self) -> &[u8] {
         self.memory.get(self.start..self.start + self.len).unwrap_or_default()
@@ -61,7 +61,7 @@ impl Blocks {
         self.len = self.len.min(bytes);
     }
 
-    /// Removes everything that was added.
+    /// Empties the buffer.
     pub fn clear(&mut self) {
         self.len = 0;
     }

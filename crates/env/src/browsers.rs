@@ -1,7 +1,8 @@
-//! The headers of every HTTP answer, whichever part of a node gives it.
+//! Defines the browser security headers that a node adds to every HTTP response.
 
-/// They keep browsers from treating a value as a page or a script, and pages of other sites from
-/// learning anything about an answer. Even its status is a secret: it tells whether a key exists.
+/// HTTP response headers that stop browsers from interpreting a value as a page or a script, and
+/// stop other sites from learning anything about a response. Even the status code is sensitive,
+/// because it reveals whether a key exists.
 pub const HEADERS: [(&str, &str); 4] = [
     ("x-content-type-options", "nosniff"),
     // Images, scripts, styles and `fetch`.

@@ -1,8 +1,8 @@
-//! Unix time as a date and a time of day.
+//! Formats Unix time as a UTC date and time of day.
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// `2000-02-29` and `23:59:59` for Unix milliseconds, in UTC.
+/// Formats a Unix time in milliseconds as a UTC date and time, such as `2000-02-29` and `23:59:59`.
 pub fn utc(ms: u64) -> (String, String) {
     let (year, month, day) = date(ms / DAY_MS);
     let seconds = ms % DAY_MS / 1000;

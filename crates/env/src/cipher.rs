@@ -1,4 +1,4 @@
-//! Encryption of connections between members.
+//! Defines the interface for encrypting connections between members.
 //!
 //! This is a trait so that the consensus crate does not depend on TLS, and because TLS draws random
 //! numbers that a seed can't repeat: the simulator runs without it.
@@ -9,10 +9,10 @@ use std::pin::Pin;
 
 use crate::net::{Certificate, Stream};
 
-/// What an acceptor shows to a dialler.
+/// The kind of TLS credential that the accepting node presents to the connecting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shown {
-    /// A key that nobody has signed.
+    /// A public key that no certificate authority has signed.
     Key,
     /// A certificate.
     Certificate,
@@ -20,10 +20,10 @@ pub enum Shown {
 
 /// An encrypted connection.
 pub struct Encrypted {
-    /// The decrypted bytes.
+    /// The stream for reading and writing plaintext.
     pub stream: Box<dyn Stream>,
-    /// A value that only the two ends of this connection know. If both prove a common secret over
-    /// the same binding, nobody is between them.
+    /// The channel binding, a value that only the two ends of this connection know. If both ends
+    /// prove the shared secret over the same binding, there is no man in the middle.
     pub binding: [u8; 32],
 }
 
@@ -33,23 +33,24 @@ impl std::fmt::Debug for Encrypted {
     }
 }
 
-/// The future of a handshake.
+/// A future that resolves to the encrypted connection when the handshake completes.
 pub type Encrypting = Pin<Box<dyn Future<Output = io::Result<Encrypted>>>>;
 
 /// Encrypts connections between members.
 ///
-/// Must: calculate on another thread than the caller's; fail with [`io::ErrorKind::InvalidData`] if
-/// one side refuses the other.
+/// Must: run the handshake's computations off the calling thread, and fail with
+/// [`io::ErrorKind::InvalidData`] if either side rejects the other.
 pub trait Cipher: Send + Sync {
-    /// What this node shows when it accepts a connection.
+    /// Returns the kind of credential that this node presents when it accepts a connection.
     fn shows(&self) -> Shown;
-    /// Whether this node refuses members that can't encrypt.
+    /// Returns true if this node rejects members that do not support encryption.
     fn is_required(&self) -> bool;
-    /// Encrypts a connection that this node has opened. The acceptor will show `shown`.
+    /// Encrypts a connection that this node has opened. `shown` is the kind of credential that the
+    /// peer will present.
     fn dialled(&self, stream: Box<dyn Stream>, shown: Shown) -> Encrypting;
     /// Encrypts a connection that this node has accepted.
     fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting;
-    /// The certificates that this node shows.
+    /// Returns the certificates that this node presents to other members.
     fn certificates(&self) -> Vec<Certificate> {
         Vec::new()
     }

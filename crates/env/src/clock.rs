@@ -1,11 +1,12 @@
-//! Time: a monotonic clock for durations, a wall clock for expiry, and timers.
+//! Defines the interface to time: a monotonic clock for durations, a wall clock for expiry, and
+//! timers.
 
 use std::future::Future;
 use std::ops::{Add, Sub};
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A monotonic reading: the time since an arbitrary origin, the same for the whole process.
+/// A reading of a monotonic clock: the time since an arbitrary, process-wide origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mono(pub Duration);
 
@@ -30,26 +31,26 @@ impl Sub for Mono {
     }
 }
 
-/// A timer's future.
+/// A future that resolves when a timer expires.
 pub type Sleep = Pin<Box<dyn Future<Output = ()>>>;
 
-/// Reads time and waits for it.
+/// Provides the current time and timers.
 ///
 /// Must: [`Clock::now`] and [`Clock::boottime`] never go backwards; [`Clock::wall_ms`] (and
 /// [`Clock::wall_us`], which is the same clock) may jump either way at any moment.
 pub trait Clock: Send + Sync {
-    /// The monotonic time. Like timers, it stands still while the machine sleeps. So a node that
-    /// waits for others does not blame them for that time.
+    /// Returns the monotonic time. Like timers, this clock stops while the host is suspended, so a
+    /// suspension does not make the node's peers appear to have timed out.
     fn now(&self) -> Mono;
-    /// The monotonic time that goes on while the machine sleeps. It is for things that end at a
-    /// time on other machines, too, such as a time to live or a lease. It can't be compared with
-    /// [`Clock::now`].
+    /// Returns a monotonic time that keeps advancing while the host is suspended. Use it for
+    /// deadlines that other nodes also observe, such as a time to live or a lease. Its readings
+    /// can't be compared with [`Clock::now`].
     fn boottime(&self) -> Mono {
         self.now()
     }
-    /// Unix time in milliseconds, as the machine believes it.
+    /// Returns the host's wall clock time in Unix milliseconds.
     fn wall_ms(&self) -> u64;
-    /// The same in microseconds, as exactly as the clock can tell.
+    /// Returns the host's wall clock time in Unix microseconds, limited by the clock's resolution.
     fn wall_us(&self) -> u64 {
         self.wall_ms().saturating_mul(1000)
     }

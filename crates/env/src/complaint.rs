@@ -1,4 +1,4 @@
-//! Limits log messages about problems that may happen many times a second.
+//! Rate-limits log messages about problems that can occur many times per second.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::clock::Mono;
 /// The shortest time between two messages about the same problem.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// One kind of problem, and when it was last logged.
+/// A rate limiter for the log messages about one kind of problem.
 #[derive(Debug, Default)]
 pub struct Complaint(Mutex<Told>);
 
@@ -19,8 +19,8 @@ struct Told {
 }
 
 impl Complaint {
-    /// Counts one more occurrence. If a message is due, returns how many there were since the last
-    /// message.
+    /// Counts an occurrence of the problem. If a message should be logged now, returns the number
+    /// of occurrences since the last message.
     pub fn due(&self, now: Mono) -> Option<u64> {
         let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         told.times += 1;

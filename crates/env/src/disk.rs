@@ -1,8 +1,8 @@
-//! Disk: files by path. The interface keeps *written* and *durable* apart.
+//! Defines the file system interface, which distinguishes *written* data from *durable* data.
 //!
-//! A write is durable only after [`DiskFile::sync_data`] (content, and the length it needs) or
-//! [`DiskFile::sync_all`]; A create, rename or remove is durable only after [`Disk::sync_dir`] of
-//! its directory.
+//! A write is durable only after [`DiskFile::sync_data`] (which syncs the content and the file
+//! length) or [`DiskFile::sync_all`]. Creating, renaming or removing a file is durable only after
+//! [`Disk::sync_dir`] on its directory.
 
 use std::io;
 use std::ops::Range;
@@ -13,11 +13,11 @@ use crate::blocks::Blocks;
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// An existing file, for reading.
+    /// Opens an existing file for reading.
     Read,
-    /// An existing file, for reading and writing.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// A new file, for reading and writing; an error when the path exists.
+    /// Creates a file for reading and writing, and fails if the path exists.
     CreateNew,
 }
 
@@ -26,16 +26,16 @@ pub trait DiskFile: Send {
     /// Reads up to `buf.len()` bytes at `offset`; fewer only at the end of the file.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all of `parts`, in order, at `offset`, extending the file where needed.
     ///
     /// # Errors
-    /// Any error of the device. Some of the first bytes may then have been written.
+    /// Any I/O error. Some of the first bytes may then have been written.
     fn write_at(&self, parts: &[io::IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Writes the filled part of `blocks`, which must be whole blocks, to an offset that is a
-    /// multiple of a block. If possible, the data don't stay in the page cache: for data that
-    /// nobody reads soon, that saves processor time. Durable only after a sync, like any write.
+    /// Writes the filled part of `blocks` at `offset`. Both the length and the offset must be
+    /// multiples of the block size. If possible, the write bypasses the page cache, which saves CPU
+    /// time for data that will not be read soon. Like any write, it is durable only after a sync.
     ///
     /// # Errors
     /// As [`DiskFile::write_at`].
@@ -48,39 +48,41 @@ pub trait DiskFile: Send {
     /// # Errors
     /// `StorageFull` when there is no space; then the length is unchanged.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// Begins to allocate an empty file, for a caller that spreads the work over time. The file
-    /// gets the length `len`, and reads as zeros. It counts as allocated only where
-    /// [`DiskFile::continue_allocation`] has been.
+    /// Starts the incremental allocation of an empty file. The file gets the length `len` and reads
+    /// as zeros, but a range counts as allocated only after [`DiskFile::continue_allocation`] has
+    /// processed it.
     ///
     /// # Errors
     /// As [`DiskFile::allocate`].
     fn begin_allocation(&self, len: u64) -> io::Result<()> {
         self.allocate(len)
     }
-    /// Does the slow part of an allocation for `range`, to which nothing may have been written.
+    /// Completes the allocation of `range`, which is the slow step. The range must not have been
+    /// written to.
     ///
     /// # Errors
     /// As [`DiskFile::allocate`], but the file may be shorter afterwards.
     fn continue_allocation(&self, range: Range<u64>) -> io::Result<()> {
         self.allocate(range.end)
     }
-    /// Takes disk space up to `len` and extends the file to it. The space is meant for others, once
-    /// this file is cut. Unlike allocated space, it is not guaranteed for writes to this file.
+    /// Extends the file to `len` and occupies that much disk space, so that truncating the file
+    /// later frees space for other files. Unlike allocation, this does not guarantee space for
+    /// writes to this file.
     ///
     /// # Errors
     /// As [`DiskFile::allocate`].
     fn reserve(&self, len: u64) -> io::Result<()> {
         self.allocate(len)
     }
-    /// Cuts or extends the file to `len`.
+    /// Truncates or extends the file to `len`.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// The file's length in bytes.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
     /// True when the file has no bytes.
     ///
@@ -92,11 +94,11 @@ pub trait DiskFile: Send {
     /// Makes content durable, and as much of the metadata as is needed to read it back.
     ///
     /// # Errors
-    /// Any error of the device. After an error, nothing is known about the data written since the
+    /// Any I/O error. After an error, nothing is known about the data written since the
     /// last success: the kernel may have dropped them, and may still report success next time.
     fn sync_data(&self) -> io::Result<()>;
-    /// Drops copies of durable data in memory, so that the next read gets them from the device.
-    /// Does nothing if that is not possible.
+    /// Evicts the file's synced data from the page cache, so that the next read comes from the
+    /// device. Does nothing if eviction is not possible.
     fn forget_copies(&self) {}
     /// Makes content and all metadata durable.
     ///
@@ -105,22 +107,23 @@ pub trait DiskFile: Send {
     fn sync_all(&self) -> io::Result<()>;
 }
 
-/// An exclusive lock on a directory, until it is dropped or the process ends.
+/// An exclusive lock on a directory. It is released when it is dropped or the process exits.
 pub trait DirLock: Send {}
 
-/// A file system. Calls block: use it on a [`crate::Lane`], or while starting.
+/// A file system. All calls block, so use it only on a worker thread ([`crate::Lane`]) or during
+/// start-up.
 pub trait Disk: Send + Sync {
     /// Opens `path`.
     ///
     /// # Errors
-    /// `NotFound`, `AlreadyExists`, or any error of the device.
+    /// `NotFound`, `AlreadyExists`, or any I/O error.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>>;
     /// Creates `dir` and its missing parents, and makes them durable.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// The names in `dir`, sorted; directories end in `/`.
+    /// Returns the sorted names of the entries in `dir`. Directory names end in `/`.
     ///
     /// # Errors
     /// `NotFound` when there is no such directory.
@@ -128,53 +131,54 @@ pub trait Disk: Send + Sync {
     /// Renames a file, replacing the target atomically.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// As [`Disk::remove`], but leaves the device to other writes in between. May take a second
-    /// longer.
+    /// Removes a file like [`Disk::remove`], but frees its space in steps so that other writes are
+    /// not stalled. This may take a second longer.
     ///
     /// # Errors
     /// As [`Disk::remove`].
     fn remove_gently(&self, path: &Path) -> io::Result<()> {
         self.remove(path)
     }
-    /// Removes an empty directory. Only a node with shards does that.
+    /// Removes an empty directory. Only nodes in a sharded cluster call this method.
     ///
     /// # Errors
-    /// It is not empty, or any error of the device.
+    /// The directory is not empty, or an I/O error occurred.
     fn remove_dir(&self, _dir: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Makes creates, renames and removes in `dir` durable.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// True when `path` exists.
     ///
     /// # Errors
-    /// Any error of the device, except `NotFound`.
+    /// Any I/O error, except `NotFound`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Takes the lock file `path` for this process.
+    /// Acquires an exclusive lock on the lock file `path`.
     ///
     /// # Errors
     /// `WouldBlock` when another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;
-    /// Bytes that may still be written below `dir`.
+    /// Returns the free space in bytes that is available for files under `dir`.
     ///
     /// # Errors
-    /// Any error of the device.
+    /// Any I/O error.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// True when `dir` is in memory: even synced data is lost when the power fails.
+    /// Returns true if `dir` is on a memory-backed file system, where a power failure loses even
+    /// synced data.
     fn is_in_memory(&self, _dir: &Path) -> bool {
         false
     }
-    /// Bytes that the files in `dir` take, without its subdirectories.
+    /// Returns the disk space in bytes that the files in `dir` use, excluding subdirectories.
     ///
     /// # Errors
     /// As [`Disk::list`].
@@ -192,8 +196,8 @@ pub trait Disk: Send + Sync {
     }
 }
 
-/// True when a file could not be opened because this process or this machine has too many open. The
-/// file is unchanged, and a later attempt may succeed.
+/// Returns true if `error` means that the process or the host has too many open files. The file
+/// that could not be opened is unchanged, and a retry may succeed.
 pub fn is_short_of_files(error: &io::Error) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
@@ -234,11 +238,11 @@ pub fn read_file_into(disk: &dyn Disk, path: &Path, bytes: &mut Vec<u8>) -> io::
     Ok(())
 }
 
-/// Replaces the content of `path` by `bytes`, atomically and durably: temporary file, sync, rename,
-/// directory sync.
+/// Atomically and durably replaces the content of `path` with `bytes`. It writes and syncs a
+/// temporary file, renames that file, and syncs the directory.
 ///
 /// # Errors
-/// Any error of the device. Then `path` has the old bytes or the new ones, never a mixture.
+/// Any I/O error. Then `path` has the old bytes or the new ones, never a mixture.
 pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let mut temporary = path.as_os_str().to_owned();

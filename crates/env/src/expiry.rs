@@ -1,4 +1,4 @@
-//! When a certificate needs the attention of an operator.
+//! Determines whether a certificate has expired or is due for renewal.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ const DAY_S: i64 = 24 * 60 * 60;
 /// Long enough for a holiday. Programs that renew certificates of 90 days do so earlier.
 const SOON_S: i64 = 14 * DAY_S;
 
-/// The end of a certificate, as seen at one moment.
+/// A certificate's expiry time, relative to a given current time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     expires_s: i64,
@@ -16,18 +16,19 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    /// For a certificate that expires at the Unix time `expires_s`.
+    /// Compares the expiry time `expires_s` (Unix seconds) with the current time `wall_ms` (Unix
+    /// milliseconds).
     pub fn at(expires_s: i64, wall_ms: u64) -> Self {
         let now_s = i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX);
         Self { expires_s, left_s: expires_s.saturating_sub(now_s) }
     }
 
-    /// True if it has expired.
+    /// Returns true if the certificate has expired.
     pub fn is_over(self) -> bool {
         self.left_s < 0
     }
 
-    /// True if it has expired, or should be renewed now.
+    /// Returns true if the certificate has expired or is due for renewal.
     pub fn is_due(self) -> bool {
         self.left_s < SOON_S
     }

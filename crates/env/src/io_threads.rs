@@ -1,14 +1,14 @@
-//! I/O threads: a connection's system calls and its TLS, on another thread than its protocol
-//! (`docs/decisions/0050`).
+//! Offloads the system calls and TLS processing of connections to I/O threads, while protocol
+//! handling stays on the event loop (`docs/decisions/0050`).
 //!
 //! ```text
 //!   the loop                          an I/O thread
 //!   protocol ─ QueuedStream ─ Queues ─ Pump ─ TLS ─ socket
 //! ```
 //!
-//! The queues are small and act like the buffers of a socket. So a protocol sees the same stream as
-//! before, also when its client reads slowly. Where an [`Env`](crate::Env) has no threads, as in
-//! the simulator, both sides are tasks of the same one.
+//! The queues are small and behave like socket buffers, so protocol code sees the same behaviour as
+//! with a socket, including backpressure from a slow client. If an [`Env`](crate::Env) has no
+//! threads, as in the simulator, both sides run as tasks on one thread.
 
 mod pump;
 mod queues;
@@ -30,8 +30,8 @@ use self::wakers::Wakers;
 use crate::net::Stream;
 use crate::tasks::Tasks;
 
-/// A pool of threads that read and write sockets. Dropping it ends the threads, and their
-/// connections.
+/// A pool of threads that read and write sockets. Dropping the pool stops the threads and closes
+/// their connections.
 #[derive(Debug)]
 pub struct IoThreads {
     threads: Vec<IoThread>,
@@ -48,7 +48,8 @@ struct IoThread {
 }
 
 impl IoThreads {
-    /// Starts `count` threads for the connections of the calling one. With 0, they stay there.
+    /// Starts `count` I/O threads for the calling thread's connections. If `count` is 0,
+    /// connections stay on the calling thread.
     ///
     /// # Errors
     /// The system can't start a thread.
@@ -57,7 +58,8 @@ impl IoThreads {
         Ok(Self { threads: threads.collect::<io::Result<_>>()?, next: Cell::new(0) })
     }
 
-    /// Moves `stream`, whose handshake is complete, to a thread. Returns what stands for it here.
+    /// Moves `stream` to an I/O thread, and returns a proxy stream for the calling thread. The
+    /// stream's handshake must be complete.
     pub fn take(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         let Some(thread) = self.threads.get(self.next.get()) else { return stream };
         self.next.set((self.next.get() + 1) % self.threads.len());

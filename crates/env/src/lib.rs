@@ -1,9 +1,9 @@
-//! Everything through which a Quorate node sees the outside world.
+//! Abstracts the operating system services that a Quorate node uses.
 //!
-//! Time, random numbers, network, disk and tasks are reached only through an [`Env`]. So the
-//! simulator can run a whole cluster on one thread from one seed. Nothing here knows what a key, an
-//! entry or a member is. The interfaces are poll-style trait objects, one per connection or file,
-//! so no operation has to allocate a future.
+//! A node accesses time, random numbers, the network, the disk and tasks only through an [`Env`],
+//! which lets the simulator run a whole cluster deterministically on one thread. This crate is
+//! independent of keys, log entries and members. The interfaces are poll-style trait objects, one
+//! per connection or file, so I/O operations do not have to allocate futures.
 
 pub mod blocks;
 pub mod browsers;
@@ -38,19 +38,19 @@ pub use rng::Rng;
 pub use tasks::{Lane, Tasks};
 pub use usage::{CpuTime, Usage};
 
-/// One node's view of the outside world. Cheap to clone. It has no type parameters, so neither has
-/// the code that uses it.
+/// The operating system services that a node uses. An `Env` is cheap to clone, and uses trait
+/// objects so that its users need no type parameters.
 #[derive(Clone)]
 pub struct Env {
-    /// Monotonic and wall time, timers.
+    /// The monotonic clock, the wall clock and timers.
     pub clock: Arc<dyn Clock>,
-    /// Random numbers.
+    /// The random number generator.
     pub rng: Arc<dyn Rng>,
-    /// Listeners and connections.
+    /// The network, which opens listeners and connections.
     pub net: Arc<dyn Net>,
-    /// Files and directories.
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Tasks on this thread, and worker threads for blocking jobs.
+    /// Spawns tasks on the current thread, and worker threads for blocking jobs.
     pub tasks: Arc<dyn Tasks>,
 }
 

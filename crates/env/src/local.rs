@@ -1,8 +1,8 @@
-//! An environment inside of the process: a network without ports and a disk without a device.
+//! Provides an in-process network and an in-memory disk.
 //!
-//! Several nodes of one program reach each other over a [`Network`]; a node that keeps everything
-//! in memory has a [`MemoryDisk`]. Time, random numbers and threads are still those of the machine:
-//! to repeat a run exactly, use the simulator.
+//! Nodes in the same program communicate over a [`Network`], and a node without persistent storage
+//! uses a [`MemoryDisk`]. Time, random numbers and threads still come from the operating system;
+//! use the simulator for reproducible runs.
 
 mod disk;
 mod file;

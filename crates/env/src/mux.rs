@@ -1,10 +1,12 @@
-//! One port for three protocols: the first bytes of a connection decide which one it speaks.
+//! Detects a connection's protocol from its first bytes, so that Redis clients, HTTP clients and
+//! peers can share one port.
 //!
-//! Other members begin with [`PEER_MAGIC`], which is not ASCII. `GET foo` (Redis' inline form) and
-//! `GET /x HTTP/1.1` begin alike. So when a line starts like an HTTP request, this waits for its
-//! end, up to a limit. It is HTTP only if it ends in `HTTP/1.x`. A line with an unknown method and
-//! a path is treated as HTTP, too, because its sender understands only an answer over HTTP. HTTP/2
-//! begins with a fixed line, and belongs to the ports that take HTTP.
+//! Peers begin with [`PEER_MAGIC`], which is not ASCII. `GET foo` (a Redis inline command) and
+//! `GET /x HTTP/1.1` have the same prefix, so if a line starts like an HTTP request, detection
+//! reads to the end of the line, up to a limit. The line is HTTP only if it ends in `HTTP/1.x`. A
+//! line with an unknown method and a path also counts as HTTP, because its sender can only
+//! understand an HTTP response. HTTP/2 begins with a fixed preface, and is served on the ports that
+//! accept HTTP.
 
 use std::io;
 use std::pin::Pin;
@@ -41,11 +43,12 @@ pub enum Protocol {
     Resp,
     /// HTTP/1.x, and HTTP/2 for etcd's gRPC.
     Http,
-    /// Another member.
+    /// The protocol between the members of a cluster.
     Peer,
 }
 
-/// Decides from the first bytes; `None`: more are needed (never when there are more than 8 KiB).
+/// Detects the protocol from a connection's first bytes. Returns `None` if more bytes are needed,
+/// which never happens with more than 8 KiB.
 pub fn decide(first: &[u8]) -> Option<Protocol> {
     let start = *first.first()?;
     if start == PEER_MAGIC[0] {
@@ -106,23 +109,24 @@ struct Replayed {
     stream: Box<dyn Stream>,
 }
 
-/// `stream`, whose readers get `first` again, which was read from it.
+/// Returns a stream that yields the already consumed bytes `first`, and then continues with
+/// `stream`.
 pub fn replay(first: Vec<u8>, stream: Box<dyn Stream>) -> Box<dyn Stream> {
     Box::new(Replayed { first, at: 0, stream })
 }
 
-/// Waits until `stream` has sent something, and returns it with these bytes.
+/// Waits until data arrives on `stream`. The returned stream still yields that data.
 ///
 /// # Errors
-/// The connection failed, or ended without a byte.
+/// The connection failed, or was closed before any data arrived.
 pub async fn heard(stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
     first_byte(stream).await.map(|(_, stream)| stream)
 }
 
-/// As [`heard`], but also returns the first byte.
+/// Waits for data like [`heard`], and also returns the first byte.
 ///
 /// # Errors
-/// The same.
+/// The connection failed, or was closed before any data arrived.
 pub async fn first_byte(mut stream: Box<dyn Stream>) -> io::Result<(u8, Box<dyn Stream>)> {
     let mut first = Vec::with_capacity(1024);
     stream.read_buf(&mut first).await?;
@@ -130,10 +134,11 @@ pub async fn first_byte(mut stream: Box<dyn Stream>) -> io::Result<(u8, Box<dyn 
     Ok((byte, replay(first, stream)))
 }
 
-/// Reads as much of `stream` as is needed to know its protocol, and returns it with these bytes.
+/// Reads enough of `stream` to detect its protocol. The returned stream starts again at the first
+/// byte.
 ///
 /// # Errors
-/// The connection failed, or ended without a byte.
+/// The connection failed, or was closed before any data arrived.
 pub async fn sniff(stream: Box<dyn Stream>) -> io::Result<(Protocol, Box<dyn Stream>)> {
     detect(stream, None).await.map(|detected| (detected.protocol, detected.stream))
 }
@@ -141,19 +146,19 @@ pub async fn sniff(stream: Box<dyn Stream>) -> io::Result<(Protocol, Box<dyn Str
 /// A connection whose protocol is known.
 #[expect(missing_debug_implementations, reason = "a stream has none")]
 pub struct Detected {
-    /// Its protocol.
+    /// The detected protocol.
     pub protocol: Protocol,
-    /// True if that is HTTP in version 2.
+    /// True if the connection uses HTTP/2.
     pub is_http2: bool,
-    /// The connection, from its first byte.
+    /// The connection, which yields all data from its first byte.
     pub stream: Box<dyn Stream>,
 }
 
-/// As [`sniff`], and tells the version of HTTP. On a port that takes `only` one protocol, any bytes
-/// are taken for that one.
+/// Detects the protocol like [`sniff`], and also the HTTP version. If the port accepts `only` one
+/// protocol, every connection is assumed to use that protocol.
 ///
 /// # Errors
-/// The same.
+/// The connection failed, or was closed before any data arrived.
 pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::Result<Detected> {
     let mut first = Vec::with_capacity(1024);
     let protocol = loop {

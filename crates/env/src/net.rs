@@ -1,4 +1,4 @@
-//! Network: listeners and byte streams.
+//! Defines the network interface: listeners and byte streams.
 
 use std::future::Future;
 use std::io;
@@ -13,38 +13,38 @@ use tokio::io::{AsyncRead, AsyncWrite};
 ///
 /// Must: a read of zero bytes into a non-empty buffer means that the other side has closed.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
-    /// The other side as `host:port`, for logs and CLIENT LIST.
+    /// Returns the remote address as `host:port`, for logs and CLIENT LIST.
     fn peer_addr(&self) -> String;
-    /// This side as `host:port`.
+    /// Returns the local address as `host:port`.
     fn local_addr(&self) -> String;
-    /// Sets that the system checks a silent connection: after `idle` without a byte it asks the
-    /// other side for a sign of life, and ends the connection if none comes. `None`: it never asks.
-    /// Does nothing for connections that can't disappear silently.
+    /// Configures TCP keepalive: after `idle` without traffic, the operating system probes the
+    /// peer, and closes the connection if the peer does not respond. `None` disables keepalive.
+    /// Does nothing for connections that can't fail undetected.
     ///
     /// # Errors
-    /// The system refuses this.
+    /// The operating system rejected the socket option.
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         let _ = idle;
         Ok(())
     }
-    /// Completes the handshake of an accepted connection, if it has one. The first read does that,
-    /// too.
+    /// Completes the handshake of an accepted connection, if it has one. The first read also
+    /// completes the handshake.
     fn poll_handshake(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
-    /// The user names in the client's verified certificate, after the handshake.
+    /// Returns the user names in the client's verified certificate. Valid only after the handshake.
     fn certified_names(&self) -> &[String] {
         &[]
     }
-    /// True if it uses TLS, after the handshake.
+    /// Returns true if the connection uses TLS. Valid only after the handshake.
     fn is_encrypted(&self) -> bool {
         false
     }
-    /// From now on the calling thread's executor watches the connection, instead of that of the
-    /// thread which has opened it.
+    /// Registers the connection with the calling thread's executor, instead of the executor of the
+    /// thread that opened it.
     ///
     /// # Errors
-    /// The system refuses this. The connection works as before.
+    /// The operating system rejected the registration. The connection remains usable.
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -74,19 +74,19 @@ impl Stream for Box<dyn Stream> {
     }
 }
 
-/// A certificate that this node shows to others.
+/// Describes a certificate that this node presents to clients or peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The path of its file.
+    /// The path of the certificate file.
     pub file: String,
-    /// When it expires, or the first of the certificates that it depends on: Unix seconds.
+    /// The earliest expiry time in the certificate's chain, in Unix seconds.
     pub expires_s: i64,
-    /// The host names that it is for; see [`is_named`].
+    /// The host names for which the certificate is valid; see [`is_named`].
     pub names: Vec<String>,
 }
 
-/// True if `name`, which is from a certificate, is for `host`. A `*` at its start stands for
-/// exactly one label.
+/// Returns true if the certificate name `name` matches `host`. A leading `*` matches exactly one
+/// label.
 pub fn is_named(name: &str, host: &str) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     match (name.strip_prefix("*."), host.split_once('.')) {
@@ -98,18 +98,18 @@ pub fn is_named(name: &str, host: &str) -> bool {
     }
 }
 
-/// A bound port.
+/// A bound port that accepts connections.
 pub trait Listener {
-    /// The next connection.
+    /// Polls for the next incoming connection.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>>;
     /// The bound address as `host:port` (with the real port, if 0 was requested).
     fn local_addr(&self) -> String;
 }
 
-/// The future of an attempt to connect.
+/// A future that resolves to a newly opened connection.
 pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>>>>;
 
-/// The future of a name lookup.
+/// A future that resolves to the addresses of a host name.
 pub type Resolving = Pin<Box<dyn Future<Output = io::Result<Vec<String>>>>>;
 
 /// Opens listeners and connections.
@@ -119,28 +119,28 @@ pub trait Net: Send + Sync {
     /// # Errors
     /// The address is in use, does not belong to this machine, or is not an address.
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>>;
-    /// As [`Net::listen`], without TLS even if other listeners demand it.
+    /// Binds `addr` like [`Net::listen`], but without TLS, even if other listeners require TLS.
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as [`Net::listen`].
     fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         self.listen(addr)
     }
     /// Connects to `addr` (`host:port`; names are resolved at each call).
     fn connect(&self, addr: &str) -> Connecting;
-    /// The present addresses of `addr` (`host:port`). A name may have several; an address is
-    /// returned as it is.
+    /// Resolves `addr` (`host:port`) to its current addresses. A host name may have several
+    /// addresses, and an IP address is returned unchanged.
     fn resolve(&self, addr: &str) -> Resolving {
         let addr = addr.to_owned();
         Box::pin(std::future::ready(Ok(vec![addr])))
     }
-    /// How many files and connections this process may have open. If that is less than `wanted`,
-    /// this first raises the limit as far as the system allows. `None`: there is no limit.
+    /// Returns the process's limit on open files and connections, or `None` if there is no limit.
+    /// If the limit is below `wanted`, it is first raised as far as the system allows.
     fn files_max(&self, wanted: usize) -> Option<usize> {
         let _ = wanted;
         None
     }
-    /// The certificates that clients of this node see.
+    /// Returns the certificates that this node presents to clients.
     fn certificates(&self) -> Vec<Certificate> {
         Vec::new()
     }

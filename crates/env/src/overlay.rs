@@ -1,5 +1,5 @@
-//! A disk on top of another one that is never written to: changes stay in memory and are lost with
-//! it. It lets code that repairs files read them without changing them.
+//! Implements a copy-on-write disk that keeps all changes in memory and never modifies the
+//! underlying disk. This lets recovery code inspect files without changing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -11,7 +11,7 @@ use crate::disk::{DirLock, Disk, DiskFile, OpenMode, read_file};
 /// A file's bytes, shared by all its open handles.
 type Content = Arc<Mutex<Vec<u8>>>;
 
-/// A disk that reads another one, and keeps all changes in memory.
+/// A disk that reads from an underlying disk and keeps all changes in memory.
 #[derive(Clone)]
 pub struct Overlay {
     below: Arc<dyn Disk>,
@@ -44,7 +44,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Overlay {
-    /// A disk over `below`.
+    /// Creates an overlay on the disk `below`, which is never modified.
     pub fn new(below: Arc<dyn Disk>) -> Self {
         Self { below, changed: Arc::default() }
     }

@@ -1,4 +1,5 @@
-//! The real environment: the machine's clock, random numbers, sockets, disk and threads.
+//! Implements the production environment with the operating system's clocks, random numbers,
+//! sockets, files and threads.
 
 mod clock;
 mod disk;
@@ -22,8 +23,8 @@ pub use thread::{Thread as Shard, thread as shard};
 
 use crate::Env;
 
-/// The real environment. Its tasks, timers and sockets need [`run`] around the calls, or a tokio
-/// `current_thread` runtime with a `LocalSet`.
+/// Returns the production environment. Its tasks, timers and sockets must be used inside [`run`],
+/// or inside a tokio `current_thread` runtime with a `LocalSet`.
 pub fn env() -> Env {
     Env {
         clock: Arc::new(clock::RealClock),

@@ -1,7 +1,8 @@
-//! The contract of a [`Disk`] as a program: one function per rule, named after it.
+//! Provides the conformance tests for [`Disk`] implementations: one function for each requirement,
+//! named after the requirement.
 //!
-//! Every disk runs [`check`] in its tests. What is left after a power failure is not checked here,
-//! because only a simulated disk can lose its power.
+//! Every implementation runs [`check`] in its tests. The suite does not cover power failures, which
+//! only a simulated disk can reproduce.
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
@@ -12,7 +13,8 @@ use crate::disk::{Disk, DiskFile, OpenMode, read_file, replace_file};
 /// A rule, checked in an empty directory of its own.
 type Duty = fn(&dyn Disk, &Path);
 
-/// Checks every rule for a disk, below `dir`. That is created if missing, and not cleaned up.
+/// Runs all conformance tests on `disk` under `dir`. The directory is created if it is missing, and
+/// is not cleaned up.
 pub fn check(disk: &dyn Disk, dir: &Path) {
     let duties: [(&str, Duty); 21] = [
         ("create_dir", directories_are_created_with_their_parents),
@@ -57,7 +59,7 @@ pub fn directories_are_created_with_their_parents(disk: &dyn Disk, dir: &Path) {
     disk.sync_dir(&deep).expect("sync a directory");
 }
 
-/// Errors say `NotFound`; [`Disk::exists`] says false.
+/// Operations on a missing path fail with `NotFound`, and [`Disk::exists`] returns false.
 pub fn what_is_missing_is_not_found(disk: &dyn Disk, dir: &Path) {
     let missing = dir.join("missing");
     assert!(!disk.exists(&missing).expect("exists"));
@@ -83,7 +85,7 @@ pub fn a_new_file_is_empty_and_must_not_exist(disk: &dyn Disk, dir: &Path) {
     assert_eq!(again.map(|e| e.kind()), Some(ErrorKind::AlreadyExists));
 }
 
-/// [`OpenMode::Read`] protects the content.
+/// A file that was opened with [`OpenMode::Read`] rejects writes.
 pub fn a_file_opened_for_reading_refuses_writes(disk: &dyn Disk, dir: &Path) {
     let path = dir.join("file");
     write(&*create(disk, &path), b"content", 0);
@@ -107,7 +109,7 @@ pub fn parts_are_written_one_behind_the_other(disk: &dyn Disk, dir: &Path) {
     file.sync_all().expect("sync all");
 }
 
-/// More parts than a kernel accepts in one call.
+/// A write succeeds even if it has more buffers than the kernel accepts in one system call.
 pub fn thousands_of_parts_are_written_whole(disk: &dyn Disk, dir: &Path) {
     let file = create(disk, &dir.join("file"));
     let numbers: Vec<[u8; 4]> = (0..5_000_u32).map(u32::to_be_bytes).collect();
@@ -116,7 +118,8 @@ pub fn thousands_of_parts_are_written_whole(disk: &dyn Disk, dir: &Path) {
     assert_eq!(content(&*file).get(1..), Some(numbers.concat().as_slice()));
 }
 
-/// [`DiskFile::write_blocks`] works together with other writes, and readers see both at once.
+/// [`DiskFile::write_blocks`] can be mixed with ordinary writes, and both are visible to reads
+/// immediately.
 pub fn blocks_are_written_where_they_belong(disk: &dyn Disk, dir: &Path) {
     let path = dir.join("file");
     let file = create(disk, &path);
@@ -146,7 +149,8 @@ pub fn blocks_are_written_where_they_belong(disk: &dyn Disk, dir: &Path) {
     assert!(reader.write_blocks(&blocks, 0).is_err(), "opened for reading");
 }
 
-/// Neither no parts nor empty ones change a file, not even past its end.
+/// A write with no buffers or only empty buffers does not change the file, even at an offset past
+/// its end.
 pub fn writing_nothing_changes_nothing(disk: &dyn Disk, dir: &Path) {
     let file = create(disk, &dir.join("file"));
     file.write_at(&[], 10).expect("no parts");
@@ -170,7 +174,7 @@ pub fn reads_are_short_only_at_the_end(disk: &dyn Disk, dir: &Path) {
     assert_eq!(file.read_at(&mut [], 0).expect("read nothing"), 0);
 }
 
-/// A write past the end leaves zeros in front of it.
+/// After a write past the end of a file, the skipped range reads as zeros.
 pub fn a_gap_reads_as_zeros(disk: &dyn Disk, dir: &Path) {
     let file = create(disk, &dir.join("file"));
     write(&*file, b"a", 0);
@@ -198,7 +202,8 @@ pub fn allocating_extends_with_zeros_and_never_cuts(disk: &dyn Disk, dir: &Path)
     assert_eq!(content(&*file).get(99_996..), Some(&b"tail"[..]));
 }
 
-/// [`DiskFile::begin_allocation`] sets the length, and no step changes it or what lies elsewhere.
+/// [`DiskFile::begin_allocation`] sets the length, and later steps change neither the length nor
+/// data outside their range.
 pub fn a_file_is_allocated_in_steps_of_any_size(disk: &dyn Disk, dir: &Path) {
     let file = create(disk, &dir.join("file"));
     file.begin_allocation(300_001).expect("begin");
@@ -213,7 +218,7 @@ pub fn a_file_is_allocated_in_steps_of_any_size(disk: &dyn Disk, dir: &Path) {
     assert!(found.iter().skip(4).all(|byte| *byte == 0));
 }
 
-/// [`DiskFile::set_len`] removes what is behind the new length for good.
+/// [`DiskFile::set_len`] permanently discards the data beyond the new length.
 pub fn setting_the_length_cuts_and_extends(disk: &dyn Disk, dir: &Path) {
     let file = create(disk, &dir.join("file"));
     write(&*file, b"0123456789", 0);
@@ -223,7 +228,7 @@ pub fn setting_the_length_cuts_and_extends(disk: &dyn Disk, dir: &Path) {
     assert_eq!(content(&*file), b"0123\0\0");
 }
 
-/// What one handle has written, another one reads at once.
+/// Data that is written through one handle is immediately visible through another.
 pub fn two_handles_see_one_file(disk: &dyn Disk, dir: &Path) {
     let path = dir.join("file");
     let writer = create(disk, &path);
@@ -259,7 +264,7 @@ pub fn a_rename_replaces_its_target(disk: &dyn Disk, dir: &Path) {
     assert_eq!(read_file(disk, &dir.join("other/to")).expect("read"), b"new");
 }
 
-/// [`Disk::remove`] frees the name at once.
+/// [`Disk::remove`] frees the name immediately, but open handles remain usable.
 pub fn a_removed_file_lives_on_for_who_has_it_open(disk: &dyn Disk, dir: &Path) {
     let path = dir.join("file");
     let file = create(disk, &path);
@@ -292,7 +297,7 @@ pub fn a_file_is_replaced_and_read_as_a_whole(disk: &dyn Disk, dir: &Path) {
     }
 }
 
-/// [`Disk::free_bytes`] answers for any directory.
+/// [`Disk::free_bytes`] succeeds for any directory.
 pub fn free_bytes_are_told(disk: &dyn Disk, dir: &Path) {
     assert!(disk.free_bytes(dir).expect("free bytes") > 0);
 }

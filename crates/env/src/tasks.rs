@@ -1,4 +1,5 @@
-//! Tasks: futures on the calling thread, and lanes (worker threads) for work that blocks.
+//! Defines the interface for spawning futures on the calling thread and for running blocking jobs
+//! on worker threads (lanes).
 
 use std::future::Future;
 use std::io;
@@ -8,34 +9,37 @@ use std::time::Duration;
 
 use crate::usage::Usage;
 
-/// A task. It stays on one thread, so it need not be `Send`.
+/// A spawned future. It stays on one thread, so it need not be `Send`.
 pub type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// A job on a lane.
+/// A blocking job for a worker thread ([`Lane`]).
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs blocking jobs on another thread, one after the other, in the order of submission.
+/// A worker thread that runs blocking jobs sequentially.
 ///
-/// Must: run jobs strictly in order, one at a time; run all that were submitted before it is
-/// dropped.
+/// Must: run jobs one at a time in submission order, and run every job that was submitted before
+/// the lane was dropped.
 pub trait Lane: Send {
-    /// Queues `job`; never blocks.
+    /// Queues `job` without blocking.
     ///
-    /// Panics when an earlier job has panicked: then the lane has ended, and its owner can't go on.
+    /// Panics if an earlier job has panicked, because the worker thread has then exited and its
+    /// owner can't continue.
     fn submit(&self, job: Job);
-    /// May run `job` on the calling thread, which saves waking two threads. The caller's other
-    /// tasks then wait for it. Earlier jobs must have done their work.
+    /// Runs `job`, on the calling thread if the implementation chooses, which saves two thread
+    /// wake-ups but blocks the caller's other tasks. All earlier jobs must have finished their
+    /// work.
     fn run_here(&self, job: Job) {
         self.submit(job);
     }
 }
 
-/// Starts tasks and lanes.
+/// Spawns async tasks and worker threads.
 pub trait Tasks: Send + Sync {
-    /// Runs `task` on the calling thread, beside the caller.
+    /// Spawns `task` on the calling thread, where it runs concurrently with the caller.
     fn spawn(&self, task: Task);
-    /// Runs the task that `main` makes on a new thread called `name`, which ends with it, as do the
-    /// tasks that it spawns. An environment without threads runs it on the calling one.
+    /// Runs the task that `main` creates on a new thread called `name`. When that task completes,
+    /// the thread and all tasks on it end. An environment without threads runs the task on the
+    /// calling thread.
     ///
     /// # Errors
     /// The system can't start a thread.
@@ -44,31 +48,32 @@ pub trait Tasks: Send + Sync {
         self.spawn(main());
         Ok(())
     }
-    /// Wakes a task that has more to do but has used up its turn. All other ready tasks go first,
-    /// also those for which something arrives meanwhile. A task that wakes itself with its own
-    /// waker may be polled dozens of times before the runtime checks its sockets again.
+    /// Reschedules a task that has more work but has used up its time slice. All other ready tasks
+    /// run first, including tasks whose I/O becomes ready in the meantime. In contrast, a task that
+    /// calls its own waker may be polled dozens of times before the runtime checks its sockets
+    /// again.
     fn wake_later(&self, waker: &Waker) {
         waker.wake_by_ref();
     }
-    /// Does nothing. It stays for the programs that implement it.
+    /// Does nothing. This method remains for compatibility with programs that implement it.
     #[deprecated = "a node never calls it"]
     fn nap(&self, time: Duration) {
         let _ = time;
     }
-    /// Opens a lane called `name`; in the real environment that is a thread.
+    /// Creates a worker called `name`. In production, each worker is a thread.
     fn lane(&self, name: &str) -> Box<dyn Lane>;
-    /// Opens a lane for long work that nobody waits for. If there are not enough processors, all
-    /// other threads go first.
+    /// Creates a low-priority worker for long background jobs. When CPUs are scarce, all other
+    /// threads take precedence.
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
         self.lane(name)
     }
-    /// Opens a lane for long jobs that gather much memory. They must not make the thread that
-    /// submits them wait for the allocator.
+    /// Creates a worker for long jobs that allocate much memory. These jobs must not block the
+    /// submitting thread through contention in the allocator.
     fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
         self.lane(name)
     }
-    /// The resources that this process has used. `None` if they are not known, or mean nothing
-    /// because several nodes share the process (in the simulator).
+    /// Returns the resource usage of this process. Returns `None` if the usage is unknown, or is
+    /// meaningless because several simulated nodes share the process.
     fn usage(&self) -> Option<Usage> {
         None
     }

@@ -1,39 +1,39 @@
-//! The resources that a process has used, for INFO.
+//! Defines the process resource statistics that INFO reports.
 
 use std::time::Duration;
 
-/// Processor time.
+/// Consumed CPU time, split into user mode and kernel mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CpuTime {
-    /// In our own code.
+    /// The time spent in user mode.
     pub user: Duration,
-    /// In the kernel, for us.
+    /// The time spent in kernel mode.
     pub system: Duration,
 }
 
-/// One process, as the kernel sees it.
+/// The resource usage of a process, as the kernel reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Its process id.
+    /// The process ID.
     pub process_id: u32,
-    /// Kernel, release and machine, as in `Linux 6.1.0 x86_64`.
+    /// The kernel name, release and architecture, such as `Linux 6.1.0 x86_64`.
     pub system_name: String,
-    /// Of all threads.
+    /// The CPU time of all threads.
     pub cpu: CpuTime,
-    /// Of the first thread only.
+    /// The CPU time of the main thread.
     pub cpu_main_thread: CpuTime,
-    /// Of child processes that have ended.
+    /// The CPU time of child processes that have exited.
     pub cpu_children: CpuTime,
-    /// Bytes in memory.
+    /// The resident set size in bytes.
     pub resident_bytes: u64,
-    /// The highest value so far.
+    /// The peak resident set size in bytes.
     pub resident_bytes_peak: u64,
-    /// Bytes of memory that the whole machine has.
+    /// The host's total memory in bytes.
     pub machine_bytes: u64,
-    /// The cores that it may use, as at the first look.
+    /// The number of CPU cores available to the process, determined once at the first query.
     pub cores: usize,
-    /// Open files and connections, if the system tells without a search.
+    /// The number of open files and connections, if the system can report it without listing them.
     pub open_files: Option<u64>,
-    /// The limit for those.
+    /// The limit on open files and connections.
     pub open_files_max: Option<u64>,
 }

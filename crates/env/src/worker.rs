@@ -1,4 +1,5 @@
-//! A thread for work on large requests and replies, which would keep other connections waiting.
+//! Processes large requests and replies on a worker thread, so that they do not delay other
+//! connections.
 
 use std::fmt;
 use std::pin::Pin;
@@ -12,19 +13,20 @@ use crate::tasks::{Lane, Tasks};
 /// Each unfinished job holds a large value that no other limit counts.
 const JOBS_MAX: usize = 4;
 
-/// The thread of one front-end, which is started for its first job.
+/// A protocol front-end's worker thread for large requests and replies. The thread starts when the
+/// first job is submitted.
 pub struct Worker {
     lane: Mutex<Option<Box<dyn Lane>>>,
     permits: Arc<Semaphore>,
 }
 
-/// The right to start one job.
+/// A permit to submit one job to a [`Worker`].
 pub type Permit = OwnedSemaphorePermit;
 
-/// A place in the queue for a permit.
+/// A future that resolves to a [`Permit`] when one becomes available.
 pub type Queueing = Pin<Box<dyn Future<Output = Permit> + Send>>;
 
-/// The result of a job, when it is done.
+/// A handle for receiving the result of a submitted job.
 #[derive(Debug)]
 pub struct Job<T>(oneshot::Receiver<T>);
 
@@ -41,19 +43,20 @@ impl fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// `None` while the worker has all the jobs that it takes.
+    /// Acquires a permit without waiting. Returns `None` if the worker has reached its job limit.
     pub fn permit(&self) -> Option<Permit> {
         Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
-    /// Waits for a permit, behind those that have asked earlier.
+    /// Waits for a permit. Permits are granted in request order.
     #[expect(clippy::missing_panics_doc, reason = "nobody closes the semaphore")]
     pub fn queue(&self) -> Queueing {
         let permits = Arc::clone(&self.permits);
         Box::pin(async { permits.acquire_owned().await.expect("nobody closes the semaphore") })
     }
 
-    /// Starts `work`. Without a permit, the caller does it.
+    /// Submits `work` to the worker thread. If `permit` is `None`, runs `work` on the calling
+    /// thread instead.
     pub fn run<T: Send + 'static>(
         &self,
         tasks: &dyn Tasks,
@@ -91,7 +94,7 @@ impl Worker {
 }
 
 impl<T> Job<T> {
-    /// Ready when the job is done.
+    /// Polls for the job's result.
     ///
     /// # Panics
     /// If the job has panicked.

@@ -1,5 +1,5 @@
-//! Applies committed entries and answers their clients. Every entry on this node takes this path:
-//! from Raft into the [`queue`], through the [`machine`], and to its [`addressees`].
+//! Applies committed entries and replies to their clients. Every entry passes from Raft into the
+//! [`queue`] and is executed by the state [`machine`]; [`addressees`] then routes the replies.
 
 pub(crate) mod addressees;
 pub(crate) mod carry;

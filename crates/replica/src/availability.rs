@@ -1,4 +1,5 @@
-//! Why a replica serves no clients at the moment, and what they are told.
+//! Tracks why a replica can't currently serve clients, and provides the error messages for those
+//! cases.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! How a replica begins: with the first state of a new cluster, and as a member of its group.
+//! Initializes a replica: it creates the initial state of a new cluster, and starts the replica's
+//! member of the Raft group.
 
 use std::rc::Rc;
 

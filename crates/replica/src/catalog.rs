@@ -1,5 +1,5 @@
-//! The catalog: the table of members and the cluster format, as this group's log has set them
-//! (`docs/decisions/0030`).
+//! Maintains the catalog, which consists of the member table and the cluster format that this
+//! group's log has set (`docs/decisions/0030`).
 //!
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.

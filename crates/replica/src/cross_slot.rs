@@ -1,8 +1,9 @@
-//! In a cluster without shards: counts the requests that shards would refuse, so that the first
-//! split can warn of them (`docs/reference/shards.md`).
+//! Counts, in an unsharded cluster, the cross-slot requests that a sharded cluster would reject, so
+//! that the first split can warn about them (`docs/reference/shards.md`).
 //!
-//! The slot of a key costs as much as a short command. So a command that has often been refused,
-//! and a script that has often run, are judged only now and then, and count for those in between.
+//! Computing a key's slot costs as much as a short command. So commands that have often been found
+//! to cross slots and scripts that have often run are only sampled, and each sample also counts for
+//! the skipped requests.
 
 mod history;
 

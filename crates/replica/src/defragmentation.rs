@@ -1,5 +1,5 @@
-//! Moves the records of the memory engine together while the process takes much more memory than
-//! its limit (`docs/decisions/0056`).
+//! Defragments the memory engine while the process uses much more memory than its configured limit
+//! (`docs/decisions/0056`).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
-//! session.
+//! Routes each command of a session to a write batch, to the read barrier, or to the session's
+//! queue of held commands.
 
 use quorate_api::acl::{ROLES_FORMAT, gives_a_role};
 use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};

@@ -1,20 +1,20 @@
-//! Divergence: detects that this state differs from those of other members, and acts on it.
+//! Detects that this replica's state has diverged from the other members, and stops the replica
+//! from serving wrong data.
 //!
-//! Members exchange a digest of their state once a second, and a hash of its content once a day
-//! ([`crate::scrub`]). A member that differs from at least as many members as agree with it stops
-//! answering, and sends no snapshots. The next step depends on who is provably right:
+//! Members exchange a digest of their state once a second, and a hash of its full content once a
+//! day ([`crate::scrub`]). A member that disagrees with at least as many members as it agrees with
+//! stops serving clients and sending snapshots. There are two possible verdicts:
 //!
-//! - **Outvoted**: for one entry, a majority of the voters has told one and the same other state.
-//!   The node notes it and ends; its next start keeps the state aside and fetches the majority's,
-//!   as after damage.
-//! - **Disputed**: there is no such majority, since there are two voters, or one of three is away.
-//!   Nobody can tell who is right, so nothing is given up. The node notes that, too, and ends.
-//!   Started again it takes part in everything, votes included (its log is not in doubt), but still
-//!   answers nobody: until a majority agrees with it or outvotes it, or an operator has removed one
-//!   side.
+//! - **Outvoted**: for one log index, a majority of the voters reports the same state, and this
+//!   node's state differs. The node records the verdict and exits. At the next start, it moves its
+//!   state aside and fetches the majority's state, as it does after corruption.
+//! - **Disputed**: no such majority exists, because there are two voters or one of three is down.
+//!   The correct state is unknown, so no state is discarded. The node records the verdict and
+//!   exits. After a restart it replicates and votes (its log is intact), but rejects clients until
+//!   a majority agrees with it or outvotes it, or an operator removes one side.
 //!
-//! A verdict is on the disk before the process ends. If a crash comes first, the difference is
-//! found again.
+//! The verdict is persisted before the process exits. If the node crashes first, it detects the
+//! divergence again.
 
 pub(crate) mod state;
 

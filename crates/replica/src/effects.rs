@@ -1,7 +1,9 @@
-//! Effects: work that a replica hands back to its node, because it concerns more than one group.
+//! Defines *effects*, the actions that a replica asks its node to perform because they concern more
+//! than one Raft group.
 //!
-//! The node carries them out at once. If members, voters, format or leader may have changed, the
-//! replica applies nothing until then: this node may not know the format of the next entry.
+//! The node performs effects immediately. If the membership, the voters, the cluster format or the
+//! leader may have changed, the replica applies no entries until the node has done so, because this
+//! node may not support the format of the next entry.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! The bytes of a log entry: the commands of one group commit, in order, with the time and the
-//! random seed for all replicas.
+//! Encodes and decodes log entries. An entry contains the ordered commands of one group commit, and
+//! the timestamp and random seed that all replicas use to apply them.
 //!
 //! ```text
 //! format u8 | timestamp ms u64 LE | seed u64 LE | part ...

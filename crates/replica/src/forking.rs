@@ -1,5 +1,5 @@
-//! What a replica does in a split, as a member of the parent or as one of the learners that fork
-//! (`docs/decisions/0074`).
+//! Performs a replica's role in a shard split, either as a member of the parent group or as a
+//! learner that forks into the new shard (`docs/decisions/0074`).
 
 use bytes::Bytes;
 use quorate_api::shards::ShardId;

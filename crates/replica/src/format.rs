@@ -1,4 +1,5 @@
-//! The cluster format: what the members write, to the log, to each other and into their state.
+//! Defines the cluster format, the version number that governs the encoding of log entries, peer
+//! messages and replicated state.
 //!
 //! It is replicated state, so all members switch at the same entry. A binary supports a range of
 //! formats, and the cluster writes the highest that *all* members support. In a rolling upgrade the
@@ -8,7 +9,7 @@
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::peers::Formats;
 
-/// The formats that this version works with.
+/// The range of cluster formats that this version supports.
 ///
 /// Formats 1 to 4 are released and must not change. Any change to replicated state needs format 5.
 pub const FORMATS: Formats = Formats { lowest: 1, highest: 4 };

@@ -1,4 +1,5 @@
-//! Frames between members besides Raft's: forwarded writes, read requests, health reports.
+//! Encodes the peer messages that are not part of Raft, such as forwarded writes, read requests and
+//! health reports.
 //!
 //! Each frame is `tag u8 | group | fields`; numbers are varints. Members send some frames before
 //! they know the cluster's format. So unknown frames, and unknown fields at the end, are ignored.

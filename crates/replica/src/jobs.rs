@@ -1,4 +1,4 @@
-//! The results of the jobs on a replica's lanes.
+//! Defines the results that jobs on worker threads return to a replica.
 
 use std::sync::Arc;
 

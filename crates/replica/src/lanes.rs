@@ -1,4 +1,5 @@
-//! The worker threads on which replicas do what blocks. A node has one set for all its replicas.
+//! Provides the worker threads (lanes) that run blocking work for replicas. All replicas on a node
+//! share one set of threads.
 
 use std::cell::Cell;
 

@@ -1,10 +1,12 @@
-//! One group's copy of the state: the path of a command from its session to the applied entry.
+//! Implements a replica, a node's copy of one Raft group's state, and the processing of a command
+//! from its session to the applied entry.
 //!
-//! `dispatch` routes commands, `write` gets them into the log, `apply` applies committed entries,
-//! and `read` answers from the state. A [`Replica`] knows no identity file and no other group, and
-//! dials nobody. It gets a log, lanes and links, and hands work for its node back as an
-//! [`Effect`](effects::Effect). The scripts in `testscripts` drive one without a process, and show
-//! how it works.
+//! `dispatch` routes commands, `write` batches writes into log entries, `apply` applies committed
+//! entries, and `read` serves reads from the state. A [`Replica`] does not access the identity file
+//! or other groups, and opens no connections. Its node supplies the log, the worker threads and the
+//! peer links, and the replica requests node-level work by returning an
+//! [`Effect`](effects::Effect). The scripts in `testscripts` drive replicas without a node, and
+//! serve as examples.
 
 mod apply;
 mod availability;

@@ -1,4 +1,4 @@
-//! Orders work of which all members of a process do one piece at a time.
+//! Queues the replicas of a node for work that only one of them may perform at a time.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! What a replica sends to the other members, and when. The node makes and keeps the connections.
+//! Decides which messages a replica sends to the other members, and when. The node opens and
+//! maintains the connections.
 
 mod commits;
 

@@ -1,4 +1,4 @@
-//! The subscribers, for PUBLISH and PUBSUB in scripts.
+//! Gives scripts access to the node's Pub/Sub subscribers, for PUBLISH and PUBSUB.
 
 use quorate_api::Reply;
 use quorate_api::channels::Inquiry;

@@ -1,7 +1,8 @@
-//! What all parts of a replica have in common: its identity, its Raft group, the applied state, and
-//! the ways to members, clients, worker threads and the node.
+//! Holds the context that all components of a replica share: its identity, its Raft group, the
+//! applied state, and the channels to peers, clients, worker threads and the node.
 //!
-//! It depends on none of those parts. Its public methods are what the node may read of its replica.
+//! The context depends on none of those components. Its public methods are the node's read-only
+//! interface to the replica.
 
 use std::borrow::Cow;
 use std::rc::Rc;

@@ -1,8 +1,10 @@
-//! The members table: who is in the cluster, under which number, and who was.
+//! Maintains the member table, which lists the cluster's current and former members with their
+//! numeric IDs.
 //!
-//! It is part of the replicated state (system space), changed only by configuration entries, so
-//! that every member agrees on it at every index. Numbers are never given twice. A name passes
-//! only to a node that replaces its member ([`Note::Replace`]), unless a policy has freed it.
+//! The table is part of the replicated state (in the system space) and only configuration entries
+//! change it, so all members agree on it at every index. IDs are never reused. A name is reused
+//! only by a node that replaces the member with that name ([`Note::Replace`]), unless a member
+//! policy has released the name.
 
 pub mod policy;
 

@@ -1,9 +1,10 @@
-//! How the members of a process share its memory and its disk, if the cluster has shards
+//! Shares a node's memory and disk space among its replicas in a sharded cluster
 //! (`docs/decisions/0073`).
 //!
-//! Each member counts its data on a common scale, after every entry and before that is answered. A
-//! follower does so, too, and tells its leader the sum. The leader judges a request by the fullest
-//! of these machines, as a node without shards does by its own data.
+//! Each replica updates its data size in a node-wide counter after applying an entry and before
+//! replying. Followers report their node's total to the leader. The leader admits or rejects a
+//! request based on the fullest of these nodes, just as an unsharded node does based on its own
+//! data.
 
 mod parts;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Hooks through which the simulator checks a node, and the demo watches one. `serve` sets none.
+//! Defines the hooks that the simulator uses to check a node and the demo uses to display one.
+//! `quorate serve` installs no hooks.
 
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;

@@ -1,9 +1,9 @@
-//! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
-//! clients, housekeeping, and the keys to evict.
+//! Decides when the leader proposes its next entry, and assembles the entry from pending writes,
+//! retries of blocked commands, housekeeping and evictions.
 //!
-//! An entry whose effects follow from its arguments is proposed at once. Any other gets a
-//! [`trial`], which may cut the entry short before any part. The remaining parts begin a later
-//! entry.
+//! An entry whose effects follow from its arguments is proposed immediately. Any other entry first
+//! gets a [`trial`] execution, which may end the entry before any of its parts. The remaining parts
+//! go into a later entry.
 
 pub(crate) mod carried;
 pub(crate) mod free_space;

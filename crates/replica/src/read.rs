@@ -1,7 +1,8 @@
-//! Reads: when they may be answered, from which state, and on which thread.
+//! Decides when a read may be served, from which state, and on which thread.
 //!
-//! A read waits at the [`barrier`] until its index is applied. Then it runs on the loop, under a
-//! budget. If it exceeds that, or needs a record that is not in memory, it is [`deferred`].
+//! A read waits at the [`barrier`] until its read index is applied, and then runs on the event loop
+//! with a work budget. If the read exceeds the budget or needs a record that is not in memory, it
+//! is [`deferred`] to a worker thread.
 
 pub(crate) mod barrier;
 pub(crate) mod deferred;

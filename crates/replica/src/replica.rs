@@ -1,13 +1,14 @@
-//! One group's copy of the state on this node: it takes commands, gets them into the log, and
-//! applies what is committed.
+//! Defines the replica, this node's copy of one Raft group's state. A replica accepts commands,
+//! replicates them through the log, and applies committed entries.
 //!
-//! It has its own number, a log, lanes, and links to other members. It does not manage these links,
-//! or know what else runs on this node. Work that concerns more than its state goes back to the
-//! node as [`Effects`]. The node reads it through [`Local`], and asks for things through
-//! [`requests`].
+//! A replica has a member ID, a log, worker threads, and links to other members. It does not manage
+//! the links, and is unaware of the rest of the node. It returns work that concerns more than its
+//! own state to the node as [`Effects`]. The node inspects the replica through [`Local`], and
+//! controls it through [`requests`].
 //!
-//! No part knows the replica: the arguments of a method say which other parts it reads or changes.
-//! The replica's own methods pass commands, ticks, frames and entries from part to part.
+//! Components hold no reference to the replica, so a method's arguments show which other components
+//! it reads or modifies. The replica's own methods pass commands, ticks, frames and entries between
+//! the components.
 
 mod messages;
 mod requests;

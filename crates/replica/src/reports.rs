@@ -1,4 +1,4 @@
-//! Passes the results of jobs to the code that waits for them.
+//! Dispatches the results of worker thread jobs to the components that are waiting for them.
 
 use quorate_consensus::Fetch;
 use quorate_consensus::log::{LogEntry, LogError};

@@ -1,5 +1,6 @@
-//! The only check of rights and of ownership in the replica. Front-ends check each command, and a
-//! router chooses its group; this catches commands for which either no longer holds.
+//! Rechecks a command's permissions and slot ownership; no other module in the replica does.
+//! Front-ends check permissions and the router selects the shard, so this check catches commands
+//! for which either has changed since.
 
 use quorate_api::Error;
 use quorate_api::scope::{Need, Scope, reaches_keys};

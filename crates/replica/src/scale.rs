@@ -1,4 +1,4 @@
-//! Counts bytes that all members of a process hold together.
+//! Counts the bytes that all replicas on a node hold in total.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,11 +1,13 @@
-//! Lua scripts and functions (`docs/decisions/0019`). No script runs when an entry is applied.
+//! Runs Lua scripts and functions (`docs/decisions/0019`). The log contains a script's effects, so
+//! applying an entry never runs a script.
 //!
 //! ```text
 //!   EVAL, FCALL        ─► a trial on the leader ─► an entry with the reply and the writes   propose
 //!   EVAL_RO, FCALL_RO  ─► a read on this node                                               reads
 //! ```
 //!
-//! Both begin on the loop, and start again on a lane if they exceed their [`budget`].
+//! Both kinds start on the event loop, and restart on a worker thread if they exceed their
+//! [`budget`].
 
 pub(crate) mod budget;
 pub(crate) mod code;

@@ -1,13 +1,16 @@
-//! The scrub: once a day every member reads all of its data again, to find damage early.
+//! Implements the daily scrub, in which every member rereads all of its data to detect corruption
+//! early.
 //!
-//! Checksums find damage only when bytes are read, and the digest proves only that members *wrote*
-//! the same. Both miss data that rot unread, in memory or on disk. So all members freeze their
-//! state at the same entry, hash all records, and compare. A member that differs stops
-//! ([`crate::divergence`]). Then each reads its own log and snapshot again.
+//! Checksums detect corruption only when data is read, and the state digest proves only that
+//! members *wrote* the same data. Neither detects corruption of unread data, in memory or on disk.
+//! So all members take a view of their state at the same entry, hash all records, and compare the
+//! hashes. A member whose hash differs stops ([`crate::divergence`]). Each member then rereads its
+//! own log and snapshot.
 //!
-//! That entry is the first whose timestamp is in a new day. The cluster's id decides when its days
-//! begin, so that clusters on one machine do not scrub together. An idle leader proposes an entry
-//! for it. The work is done in one small step per tick, on a lane with low priority.
+//! The scrub starts at the first entry whose timestamp falls into a new day; an idle leader
+//! proposes an entry for this purpose. The start of the day is derived from the cluster ID, so that
+//! clusters on one host do not scrub simultaneously. The scrub advances by one small step per tick,
+//! on a low-priority worker thread.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
-//! One connection's pipeline of commands, as the node keeps it.
+//! Tracks the pipelined commands of one client connection.
 //!
-//! Answers come back in the order of submission. Reads and writes of one session never overtake
-//! each other, so a pipeline sees the same as commands that are sent one by one. A read that
-//! follows an unsent write is *placed* after it (see [`crate::write::placed`]). Otherwise a read is
-//! *held*, with all later commands, while writes are unfinished. Likewise a write is held while
-//! reads are unfinished.
+//! Replies are returned in submission order. A session's reads and writes are never reordered with
+//! each other, so a pipeline sees the same results as commands that are sent one at a time. A read
+//! that follows an unsent write is *placed* after that write in its batch (see
+//! [`crate::write::placed`]). Otherwise, the read and all later commands are *held* until earlier
+//! writes finish. Likewise, a write is held until earlier reads finish.
 
 mod executed;
 mod read_order;

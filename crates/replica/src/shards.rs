@@ -1,5 +1,6 @@
-//! The system record that makes a group the root or a shard (`docs/decisions/0070`). It is in the
-//! group's first state, or comes with a split.
+//! Defines the system record that identifies a Raft group as the root group or as a shard
+//! (`docs/decisions/0070`). The record is either part of the group's initial state or written by a
+//! split.
 
 use std::sync::Arc;
 

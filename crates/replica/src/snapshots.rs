@@ -1,6 +1,7 @@
-//! How the state becomes durable, so that the log can be cut, and how it gets to other members.
+//! Persists the state so that the log can be compacted, and transfers snapshots to other members.
 //!
-//! All disk work runs on lanes. The loop only switches to a state that was read and checked before.
+//! All disk I/O runs on worker threads. The event loop only switches to a state that has already
+//! been loaded and verified.
 
 pub(crate) mod catching_up;
 pub(crate) mod disk_share;

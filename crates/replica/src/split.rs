@@ -1,5 +1,5 @@
-//! The steps of a split in the log of its parent, and the system record that they leave
-//! (`docs/decisions/0074`).
+//! Defines the steps of a shard split as they appear in the parent group's log, and the system
+//! record that tracks the split's progress (`docs/decisions/0074`).
 //!
 //! ```text
 //!   the parent    Begin ─► Join ... ─┬─► Split ─┬─► End

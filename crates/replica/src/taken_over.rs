@@ -1,8 +1,10 @@
-//! The clusters whose place this one has taken (`docs/decisions/0068`).
+//! Records the old clusters that this cluster has replaced through a take-over
+//! (`docs/decisions/0068`).
 //!
-//! `quorate recover --take-over` writes the record, and no entry changes it. It names the cluster
-//! for which it holds. So a copy of the state in another cluster, after a plain recovery or a
-//! restore, stops nobody.
+//! `quorate recover --take-over` writes the record, and log entries never change it. The record
+//! contains the ID of the cluster for which it is valid. If a plain recovery or a restore copies
+//! the state into another cluster, that cluster therefore does not stop the nodes of the old
+//! clusters.
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};

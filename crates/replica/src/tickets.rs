@@ -1,4 +1,6 @@
-//! Blocking commands such as BLPOP that have found nothing (`docs/decisions/0023`).
+//! Coordinates blocking commands, such as BLPOP, that are waiting for data (`docs/decisions/0023`).
+//! A *ticket* identifies a blocked command, and an *attempt* is a retry of the command by the
+//! leader.
 //!
 //! ```text
 //!   the node of the client                             the leader
@@ -8,11 +10,11 @@
 //!   applies that entry, and answers
 //! ```
 //!
-//! An element is popped for a client only by an entry that the client's node will apply while the
-//! client still waits there; [`Tickets::let_go`] asserts that. Three rules ensure it. A leader
-//! attempts only tickets that were handed in to that leader. A node hands tickets in only after it
-//! has applied all earlier attempts ([`Tickets::called`]). A node releases a client only when no
-//! attempt can follow ([`Tickets::forgotten`]).
+//! An entry may pop an element for a client only if the client is still waiting when its node
+//! applies that entry; [`Tickets::let_go`] asserts this. Three rules guarantee it. A leader
+//! attempts only tickets that were registered with that leader. A node registers tickets only after
+//! it has applied all earlier attempts ([`Tickets::called`]). A node unblocks a client only when no
+//! further attempt is possible ([`Tickets::forgotten`]).
 
 pub(crate) mod clients;
 pub(crate) mod message;

@@ -1,9 +1,10 @@
-//! The leader's clock: Unix milliseconds that never go backwards and never jump.
+//! Generates the timestamps that the leader assigns to entries: Unix milliseconds that never go
+//! backwards and never jump.
 //!
-//! Expiry is judged by timestamps alone. A new leader starts from the highest timestamp in its log,
-//! or from its wall clock where that is later; from then on timestamps follow *monotonic* time that
-//! counts sleep, up to [`SLEW_PERCENT`] faster or slower to close in on the wall clock. So an
-//! operator who sets the clock ahead by an hour does not expire an hour's worth of keys at once.
+//! Expiry depends only on these timestamps. A new leader starts from the highest timestamp in its
+//! log, or from its wall clock if that is later. Timestamps then follow a *monotonic* clock that
+//! includes system suspend, running up to [`SLEW_PERCENT`] faster or slower to converge on the wall
+//! clock. So setting the clock ahead by an hour does not expire an hour's worth of keys at once.
 //!
 //! A virtual machine that was paused looks the same: its clocks stood still, and then the wall
 //! clock jumps ahead. But a clock that was set wrong is usually corrected soon. So a wall clock

@@ -1,4 +1,4 @@
-//! How long the steps of a write take.
+//! Holds the latency measurements for the stages of a write.
 
 use quorate_api::Histogram;
 

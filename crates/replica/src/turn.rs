@@ -1,7 +1,8 @@
-//! The work of one turn of the loop, counted in records (`docs/decisions/0031`).
+//! Limits the work in one event loop iteration, measured in records (`docs/decisions/0031`).
 //!
-//! Entries, trials and reads each have a budget. Many of them could still add up, so a turn has a
-//! budget too, and starts no more of them once that is spent.
+//! Each entry, trial execution and read has its own budget, but many of them could still add up to
+//! a long pause. So the iteration also has a budget, and starts no further work once that budget is
+//! spent.
 
 use quorate_keyspace::{Budget, Spent};
 

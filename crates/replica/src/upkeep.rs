@@ -1,4 +1,5 @@
-//! The work of each tick (deadlines, expiry, limits), and the work after a change of role.
+//! Performs a replica's periodic work on each tick (timeouts, expiry and limits), and reacts to
+//! changes of its Raft role.
 
 use std::time::Duration;
 

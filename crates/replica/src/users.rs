@@ -1,5 +1,6 @@
-//! Users on this node: commands name the rights under which they were checked, front-ends hear of
-//! changes, and a change is answered when all members have it (`docs/decisions/0025`).
+//! Keeps ACL changes consistent: it tags commands with the ACL version that they were checked
+//! against, notifies front-ends of changes, and delays the reply to a change until all members have
+//! it (`docs/decisions/0025`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

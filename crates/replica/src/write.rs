@@ -1,4 +1,5 @@
-//! From commands to a log entry. A leader proposes it, and a follower forwards the commands.
+//! Turns write commands into log entries. A leader proposes the entries, and a follower forwards
+//! its commands to the leader.
 
 pub(crate) mod batch;
 pub(crate) mod bundles;

@@ -1,5 +1,5 @@
-//! The main step of a group: what raft-rs wants sent, written and applied, in the order that is
-//! safe.
+//! Processes the output of raft-rs (messages to send, entries to persist and entries to apply) in
+//! an order that preserves Raft's safety.
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};

@@ -1,7 +1,8 @@
-//! When a follower may write its log on the loop (`docs/decisions/0061`).
+//! Decides when a follower may write its log directly on the event loop (`docs/decisions/0061`).
 //!
-//! That saves waking two threads for each entry. But while it waits for the disk it answers nobody,
-//! so it does that only while a commit is all that waits for it.
+//! A direct write saves two thread wake-ups per entry. However, the follower can't respond to
+//! anything while it waits for the disk, so it writes directly only when nothing but a commit is
+//! waiting for it.
 
 use raft::StateRole;
 

@@ -1,9 +1,10 @@
-//! The commit index, for followers whose clients wait for it.
+//! Delivers the commit index early to followers whose clients are waiting for commits.
 //!
-//! Raft sends it with the next append or heartbeat, and only as far as the follower has
-//! acknowledged. A leader may also say it at once, together with its term. An entry of that term is
-//! the same in every log, and so are all before it. So a follower commits up to such an entry as
-//! soon as it has one, in whichever order the news and the entries arrive.
+//! Raft sends the commit index with the next append or heartbeat, capped at the last entry that the
+//! follower has acknowledged. A leader may also announce the index immediately, together with its
+//! term. An entry of that term is identical in every log, and so are all earlier entries. A
+//! follower can therefore commit up to such an entry as soon as it has the entry, whether the
+//! announcement or the entry arrives first.
 
 use raft::StateRole;
 

@@ -1,4 +1,4 @@
-//! Compaction: existing snapshots, cutting the log, and entries that are fetched from the disk.
+//! Tracks a group's snapshots, compacts its log, and fetches older entries from disk.
 
 use raft::GetEntriesContext;
 use raft::eraftpb::{Message, MessageType, Snapshot};

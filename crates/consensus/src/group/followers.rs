@@ -1,4 +1,4 @@
-//! What a leader counts in ticks about its followers: who is silent, and who has caught up.
+//! Tracks on the leader, in ticks, which followers are unresponsive and which have caught up.
 
 use std::collections::BTreeMap;
 

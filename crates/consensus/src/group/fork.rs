@@ -1,15 +1,16 @@
-//! A learner that leaves its group at an entry, to go on with others as a new group
-//! (`docs/decisions/0074`).
+//! Implements the fork in a shard split: at a given log entry, learners leave the parent group and
+//! continue as a new child group (`docs/decisions/0074`).
 //!
 //! ```text
 //!   the parent   | ... | SPLIT | ...
 //!   the learner  | ... | SPLIT | FORK | the child's entries
 //! ```
 //!
-//! The learner takes no entry of the parent behind SPLIT, and appends FORK itself when SPLIT is
-//! committed. So its log is always one that the child's leader could have made, and no crash leaves
-//! anything to repair. The child's terms are far above the parent's: a term tells whose message or
-//! entry it is, and the saved term whom this member follows.
+//! The learner accepts no entry from the parent after SPLIT, and appends FORK itself once SPLIT is
+//! committed. Its log is therefore always one that the child's leader could have produced, and
+//! needs no repair after a crash. The child's terms are far higher than the parent's, so the term
+//! of a message or entry identifies its group, and the persisted term identifies the group that
+//! this member belongs to.
 
 use std::collections::BTreeSet;
 

@@ -1,14 +1,14 @@
-//! Messages that a member must not act on: votes in doubt, early votes, and answers that nobody
-//! asked for.
+//! Filters out Raft messages that would be unsafe for this member to process.
 //!
-//! This file keeps three promises that raft-rs does not know:
+//! The filter enforces three rules that raft-rs does not implement:
 //! - A restarted member grants no vote for one election timeout. Before it stopped, it may have
-//!   promised a leader not to, and the leader's lease depends on that.
-//! - A member whose log was cut in doubt votes only for logs that reach the doubtful entry. Once
-//!   all other voters have reported, it also votes for a log that is not behind any of these
-//!   reports. It does not ask for votes itself while it is in doubt.
-//! - A follower ignores *responses*. For a late one raft-rs would raise its term and forget its
-//!   leader, and with it the promise not to vote.
+//!   acknowledged a leader whose lease relies on the member not voting.
+//! - A member is *in doubt* if recovery truncated log entries that it may have acknowledged. It
+//!   then votes only for candidates whose logs reach the possibly lost entry. Once all other voters
+//!   have reported their logs, it also votes for a log that is not behind any reported log. It does
+//!   not campaign while it is in doubt.
+//! - A follower ignores *responses*. On a late response, raft-rs would raise its term and forget
+//!   its leader, and could then vote during that leader's lease.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,10 @@
-//! A leader's order to campaign, which comes before this member has applied what is committed.
+//! Defers a leadership transfer request that arrives before this member has applied its committed
+//! entries.
 //!
-//! raft-rs ignores the order while a change of members is committed and not applied. The leader
-//! does not repeat it, and takes no writes for an election timeout. A shard often hands its lead
-//! over right after such a change, so the order is kept until the entries are applied.
+//! raft-rs ignores the request to campaign while a membership change is committed but not applied.
+//! The leader does not resend the request, and rejects writes for an election timeout. Shards often
+//! transfer leadership right after a membership change, so the request is saved until the entries
+//! are applied.
 
 use raft::StateRole;
 use raft::eraftpb::Message;

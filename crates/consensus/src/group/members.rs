@@ -1,4 +1,5 @@
-//! Members: changes of them, and what the leader knows about each.
+//! Handles membership changes, and reports each member's replication progress as the leader sees
+//! it.
 
 use raft::ProgressState;
 

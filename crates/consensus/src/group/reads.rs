@@ -1,11 +1,13 @@
-//! Read rounds: one heartbeat to a quorum proves that we still lead, for all reads that wait.
+//! Confirms leadership for linearizable reads. One *read round*, a heartbeat that a quorum
+//! acknowledges, serves all waiting reads.
 //!
-//! A round gives the read index (ReadIndex, Raft thesis, section 6.4). It also renews the lease,
-//! from the moment at which the heartbeat was sent.
+//! A round yields the read index (ReadIndex, Raft thesis, section 6.4). It also renews the leader's
+//! lease, starting from the time at which the heartbeat was sent.
 //!
-//! A round asks only as many followers as a quorum needs, and prefers those that answered first
-//! before. With three members it needs two messages instead of four. If one of them is silent, the
-//! next tick asks all members, and those that answer are preferred from then on.
+//! A round contacts only as many followers as a quorum needs, and prefers followers that responded
+//! first in earlier rounds. With three members, this takes two messages instead of four. If a
+//! chosen follower does not respond, the next tick contacts all members, and the members that
+//! respond are preferred from then on.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,6 @@
-//! Which followers a commit does not wait for. A quorum needs only the quickest ones, so the owner
-//! may send appends to the others in bundles: see [`super::Outgoing::may_wait`].
+//! Identifies the followers that commits do not depend on. A quorum needs only the fastest
+//! followers, so the group's owner may delay and batch appends to the others: see
+//! [`super::Outgoing::may_wait`].
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, StateRole};

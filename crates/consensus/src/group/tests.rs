@@ -1,5 +1,5 @@
-//! How a member starts: time that passed before it could ask for votes counts, and its earlier
-//! promises hold.
+//! Tests a member's start-up: time spent starting counts towards the election timeout, and voting
+//! restrictions from before the restart still apply.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! Ballast: a file that reserves disk space. It is emptied when the disk is full and a write finds
-//! no space even in an allocated segment.
+//! Manages the ballast file, which reserves disk space. The log truncates this file when the disk
+//! is so full that even a write to a preallocated segment fails.
 //!
 //! A write into allocated space can fail, too. Some file systems share blocks between copies of a
 //! file (after `cp -a` of the data directory, or a snapshot of the volume). A write to a shared

@@ -1,5 +1,5 @@
-//! What is written to the log: entries, hard states and purge points, all of one group in one
-//! batch.
+//! Defines the unit of submission to the log: a batch of entries, hard state and purge points that
+//! belong to one group.
 
 use bytes::Bytes;
 

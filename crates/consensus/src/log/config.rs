@@ -1,4 +1,4 @@
-//! Settings of the log.
+//! Defines and validates the settings of the log.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! A segment that is being made. Its file is filled with zeros in steps, so that writes of the log
-//! can use the device in between.
+//! Prepares a new segment file, called a draft. The file is filled with zeros incrementally, so
+//! that log writes can use the device between the steps.
 //!
-//! The manifest does not name a draft, so the next start removes one that was left.
+//! The manifest does not list drafts, so the next start removes any leftover draft.
 
 use std::io;
 use std::path::Path;

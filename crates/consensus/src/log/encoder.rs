@@ -1,4 +1,4 @@
-//! Encoder: the bytes of one write, as a list of parts in order. Entry data is not copied.
+//! Encodes one log write as an ordered list of buffers, without copying entry data.
 
 use std::io::IoSlice;
 

@@ -1,4 +1,5 @@
-//! Errors of the log. Each names the file and the byte, and says what to do.
+//! Defines the log's errors. Where applicable, a message states the file, the byte offset and the
+//! remedy.
 
 use std::io;
 use std::path::{Path, PathBuf};

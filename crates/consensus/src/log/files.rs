@@ -1,5 +1,5 @@
-//! The file worker: creates, seals and removes segment files, and updates the manifest. It has a
-//! thread of its own, so that no append waits for it.
+//! Implements the file worker, which creates, seals and removes segment files and updates the
+//! manifest. It runs on a separate thread so that appends do not wait for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Index: the position of each entry of a group, in memory.
+//! Maintains the in-memory index from each of a group's entries to its position in the log.
 
 use std::collections::VecDeque;
 

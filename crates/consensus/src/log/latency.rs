@@ -1,4 +1,4 @@
-//! Latency: how long the last fsyncs took.
+//! Tracks the latency of recent fsyncs.
 
 use std::collections::VecDeque;
 use std::time::Duration;

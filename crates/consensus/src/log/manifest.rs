@@ -1,4 +1,5 @@
-//! Manifest: the file that lists all segments, so that a missing one is noticed.
+//! Reads and writes the manifest, a file that lists all segments so that recovery can detect a
+//! missing segment.
 //!
 //! It has two slots of the same size, and each has the complete list. A change is written to one
 //! slot and synced, then to the other and synced. It begins with the slot that was not read at the

@@ -1,9 +1,8 @@
-//! The write queue. Batches wait here, and the writer and the file worker return here after each
-//! job.
+//! Queues submitted batches, and schedules the jobs of the log writer and the file worker.
 //!
-//! Writer and file worker are values that move to a worker thread with a job and return with the
-//! answer. So there are no locks, there is never a second write under way, and each fsync causes
-//! only one wake-up.
+//! The writer and the file worker are values that move to a worker thread with each job and move
+//! back with its result. This needs no locks, rules out concurrent writes, and costs only one
+//! wake-up per fsync.
 
 pub(super) mod pace;
 mod space;

@@ -1,4 +1,4 @@
-//! Reader: reads entries from the disk. It blocks, so it may be sent to another thread.
+//! Reads log entries from disk. Reads block, so the reader can be sent to a worker thread.
 
 use std::path::PathBuf;
 use std::sync::Arc;

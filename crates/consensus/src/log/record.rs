@@ -1,5 +1,4 @@
-//! Records: the stored form of everything in the log, with checksums that prove that they are
-//! complete.
+//! Defines the on-disk format of log records. Checksums detect incomplete and corrupt records.
 //!
 //! ```text
 //!  0       4       8       12 13 14 16      24      32      40      48      56     60   64

@@ -1,4 +1,4 @@
-//! Recovery: from the files to a log that can be written to again.
+//! Recovers the log from its files at start-up, and makes it writable again.
 //!
 //! 1. The manifest lists the segments. Sealed ones must be valid to their end. For the others,
 //!    [`classify_end`] finds their end, and whether it is clean, torn, in doubt or damaged.

@@ -1,4 +1,4 @@
-//! Replay: computes the state of each group from the records of a log, in order.
+//! Rebuilds the state of each group by replaying the log's records in order.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Segments: preallocated files of records, and what the log knows about each.
+//! Defines the format and the metadata of segments, the preallocated files that store the log's
+//! records.
 //!
 //! ```text
 //!  0          8      12     16     24     32          64

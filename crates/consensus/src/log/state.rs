@@ -1,5 +1,6 @@
-//! State: everything that a group's records say, except the entries. It is so small that every
-//! segment starts with a copy of it. So no old segment must be kept just for a vote.
+//! Defines the state that the log stores for each group besides its entries, such as the vote. The
+//! state is small, so every segment starts with a copy, and no old segment has to be kept just for
+//! a vote.
 
 use super::batch::{HardState, LogBatch};
 use super::record::{Header, RecordKind, u64_at};

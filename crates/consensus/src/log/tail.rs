@@ -1,4 +1,4 @@
-//! The last block of the log, kept in memory so that the next write can consist of whole blocks.
+//! Keeps the log's last disk block in memory, so that the next write can consist of whole blocks.
 //!
 //! The log is written once, and read again only after a restart or for a member that has fallen
 //! behind. So its writes bypass the page cache, which would copy each write and then write it back

@@ -1,4 +1,4 @@
-//! Tests of the log, on a disk that distinguishes *written* from *durable*.
+//! Tests the log on a disk that distinguishes *written* data from *durable* data.
 
 mod contract;
 mod crash;

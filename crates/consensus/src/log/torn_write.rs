@@ -1,9 +1,9 @@
-//! Torn-write analysis: decides whether the end of the log is clean, torn, in doubt or damaged. A
-//! pure function.
+//! Classifies the end of the log as clean, torn, in doubt (acknowledged entries may be lost) or
+//! damaged. The analysis is a pure function.
 //!
-//! The judgement rests on four facts: only one write is under way at any time, each is fsynced
-//! before the next one starts, each ends with an [`RecordKind::End`] record, and the file was zero
-//! before. So for the first position `p` without a valid record:
+//! It relies on four facts: only one write is in progress at a time, each write is fsynced before
+//! the next starts, each write ends with an [`RecordKind::End`] record, and the file was initially
+//! filled with zeros. Let `p` be the first position without a valid record:
 //!
 //! | at and behind `p` | verdict |
 //! |---|---|

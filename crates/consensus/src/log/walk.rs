@@ -1,5 +1,5 @@
-//! Reads one segment record by record. After the first invalid record it looks for traces of later
-//! ones.
+//! Iterates over the records of one segment. After the first invalid record, the iterator searches
+//! for remains of later records.
 
 use super::record::{ALIGN, HEADER_BYTES, Header, Place, Position, RecordKind};
 use super::state::State;

@@ -1,4 +1,4 @@
-//! Writer: does one write and one fsync per job, on the log's thread.
+//! Performs one write and one fsync per job, on the log's worker thread.
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;

@@ -1,13 +1,14 @@
-//! Beats: how each end of a connection notices that the other one has disappeared silently.
+//! Implements keepalives, with which each end of a connection detects a dead peer.
 //!
-//! A machine that loses power and a network that drops packets close no connection, and TCP takes
-//! minutes to notice. So each end sends something in every beat, an empty frame if there is nothing
-//! else. It gives up a connection on which nothing has arrived for [`SILENT_BEATS_MAX`] beats. Time
-//! is counted in beats, not read from a clock: a process that was stopped for a while must not
-//! blame the others for it.
+//! A power failure or packet loss does not close a connection, and TCP takes minutes to notice. So
+//! each end sends data in every keepalive interval (a *beat*), using an empty frame if necessary,
+//! and closes a connection that has received nothing for [`SILENT_BEATS_MAX`] beats. The timeout
+//! counts beats instead of reading a clock, so that a process that was suspended does not declare
+//! its peers dead when it resumes.
 //!
-//! With shards, each end may announce a *stretch*. Both times are multiplied by the smaller one of
-//! the two, so either end can go back to the usual pace alone.
+//! In a sharded cluster, each end may announce a *stretch* factor. The interval and the timeout are
+//! multiplied by the smaller of the two factors, so either end can restore the normal timing
+//! unilaterally.
 
 use std::io;
 use std::task::{Context, Poll};

@@ -1,4 +1,4 @@
-//! The id that keeps the members of different clusters apart.
+//! Defines the cluster ID, which prevents members of different clusters from communicating.
 
 /// A cluster's id: random, chosen when the cluster is bootstrapped, never changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,5 +1,6 @@
-//! A connection on which both ends send messages of any size: that of a machine to a shard of which
-//! it has no member (`docs/decisions/0076`). A message travels in frames, `more u8 | part`.
+//! Implements a bidirectional connection for messages of any size. A node uses it to reach a shard
+//! of which it has no replica (`docs/decisions/0076`). Each message is split into frames of the
+//! form `more u8 | part`.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,4 @@
-//! Opening connections to other members: the dialler's side of the handshake.
+//! Opens connections to other members, and performs the connecting side of the handshake.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,9 +1,10 @@
-//! The second half of a handshake between members that can encrypt.
+//! Completes the handshake over TLS when both members support encryption.
 //!
-//! Both offers were valid, so both sides know the secret, or somebody replays the messages of a
-//! member. The proofs now also cover the binding of the TLS connection. An attacker in the middle
-//! has one TLS connection to each side, with different bindings, so these proofs fail. The dialler
-//! proves first, which saves a round trip.
+//! At this point both encryption offers are valid, so either both sides know the cluster secret or
+//! an attacker is replaying a member's messages. The authentication proofs therefore also cover the
+//! TLS channel binding. A man in the middle has a separate TLS connection to each side, with
+//! different bindings, so verification fails. The connecting side sends its proof first, which
+//! saves a round trip.
 
 use std::io;
 

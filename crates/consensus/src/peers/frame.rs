@@ -1,5 +1,6 @@
-//! Frames: `length u32 | crc32c u32 | kind u8 | payload`, little endian; the checksum covers kind
-//! and payload (TCP's own sum misses one corruption in some ten thousand).
+//! Encodes and decodes peer frames, which are `length u32 | crc32c u32 | kind u8 | payload` in
+//! little endian. The checksum covers the kind and the payload, because TCP's checksum misses one
+//! corruption in some ten thousand.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 

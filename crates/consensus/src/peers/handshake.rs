@@ -1,4 +1,5 @@
-//! The handshake: who are you, which member do you look for, and do we share the cluster's secret?
+//! Defines the peer handshake, in which two nodes identify themselves, the connecting node (the
+//! dialler) names the member that it expects, and both prove that they know the cluster secret.
 //!
 //! ```text
 //! dialler  -> acceptor   magic (8), HELLO:   format, purpose, info, whom it looks for, nonce

@@ -1,6 +1,6 @@
-//! Received frames that wait for the group's next turn. The queue is limited: while it is full, the
-//! connections are not read. Parts of snapshots count until they are on the disk, so a slow disk
-//! delays only the connection that brings them.
+//! Queues received frames until the next event loop iteration. The queue is bounded, and
+//! connections are not read while it is full. Snapshot chunks count against their limit until they
+//! are on disk, so a slow disk delays only the connection that delivers them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

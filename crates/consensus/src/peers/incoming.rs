@@ -1,5 +1,5 @@
-//! Connections that other members have opened: the accepting side of the handshake, then frames
-//! into the inbox.
+//! Serves connections from other members: it performs the accepting side of the handshake, and then
+//! reads frames into the inbox.
 
 use std::future::poll_fn;
 use std::io;

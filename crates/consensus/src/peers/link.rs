@@ -1,4 +1,5 @@
-//! Links to other members, which connect again whenever the connection breaks.
+//! Maintains the outgoing connections to other members, and reconnects whenever a connection
+//! breaks.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

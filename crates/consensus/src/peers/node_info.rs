@@ -1,4 +1,5 @@
-//! What a node tells other nodes about itself, and the formats that it supports.
+//! Defines the information that a node sends about itself in a handshake, including the cluster
+//! formats that it supports.
 
 use super::cluster_id::ClusterId;
 use super::sharding::Sharding;
@@ -47,17 +48,17 @@ pub struct NodeInfo {
     pub sharding: Sharding,
 }
 
-/// The cluster formats that a binary supports.
+/// The inclusive range of cluster format versions that a binary supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Formats {
-    /// The lowest.
+    /// The oldest supported format.
     pub lowest: u64,
-    /// The highest.
+    /// The newest supported format.
     pub highest: u64,
 }
 
 impl Formats {
-    /// Whether `format` is one of them.
+    /// Returns true if `format` is within the supported range.
     pub fn contains(self, format: u64) -> bool {
         (self.lowest..=self.highest).contains(&format)
     }

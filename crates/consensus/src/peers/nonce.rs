@@ -1,12 +1,13 @@
-//! The nonce in HELLO and WELCOME. It also identifies the sender's run, and can offer to encrypt
-//! the connection.
+//! Creates and parses the nonce in the HELLO and WELCOME handshake messages. The nonce also
+//! identifies the sender's current process (its *run*), and can contain an offer to encrypt the
+//! connection.
 //!
 //! ```text
 //! run u64 | random, 16 bytes | random, 8 bytes
 //!                            | or an offer: what the sender shows u8 | MAC, 7 bytes
 //! ```
 //!
-//! Version 0.1.0 takes an offer for random bytes. It would refuse any data after the nonce.
+//! Version 0.1.0 treats an offer as random bytes, whereas it would reject any data after the nonce.
 //!
 //! The MAC uses the cluster's secret. It covers the nonce up to the MAC, and in WELCOME also the
 //! HELLO that it answers. So a node never starts an expensive TLS handshake for a stranger. Random

@@ -1,5 +1,5 @@
-//! Frames that wait to be sent. Small ones are gathered in one buffer. A large one shares the bytes
-//! of its entry with the log and the other links, and its checksum is calculated piece by piece.
+//! Buffers outgoing frames. Small frames are coalesced in one buffer. A large frame shares its
+//! entry's bytes with the log and the other links, and its checksum is computed incrementally.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The secret that the members of a cluster share, and the proofs that a node knows it.
+//! Holds the cluster secret, and creates and verifies the proofs that a node knows the secret.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use hmac::{Hmac, Mac};
 use quorate_env::Cipher;
 use sha2::Sha256;
 
-/// The secret that the members of a cluster share, from `--cluster-secret-file`; empty if none is
-/// set.
+/// The shared secret with which the members of a cluster authenticate each other
+/// (`--cluster-secret-file`). The default is empty, which disables authentication.
 #[derive(Clone, Default)]
 pub struct Secret {
     bytes: Bytes,
@@ -24,13 +24,14 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// The secret in a file with this content; white space around it is ignored.
+    /// Creates a secret from the content of a secret file, ignoring surrounding whitespace.
     pub fn new(bytes: &[u8]) -> Self {
         Self { bytes: Bytes::copy_from_slice(bytes.trim_ascii()), ..Self::default() }
     }
 
-    /// Members that have the secret `other` are accepted, too. So a cluster can change its secret
-    /// node by node: all accept the new one, then all use it and accept the old one.
+    /// Also accepts members that use the secret `other`. This allows a rolling change of the
+    /// secret: first make all nodes accept the new secret, then make them use the new secret and
+    /// accept the old one.
     #[must_use]
     pub fn also_accepting(self, other: &[u8]) -> Self {
         Self { other: Self::new(other).bytes, ..self }
@@ -43,20 +44,21 @@ impl Secret {
         both.flat_map(|secret| [secret.clone(), secret.other_spelling()])
     }
 
-    /// Keys for another `purpose`, which tell nothing about the secret: that of this secret, and
-    /// those of the others that members may have.
+    /// Derives one key for `purpose` from each accepted secret, starting with the primary secret.
+    /// The keys reveal nothing about the secrets.
     pub fn keys_for(&self, purpose: &str) -> Vec<Vec<u8>> {
         self.accepted().map(|secret| secret.prove(purpose.as_bytes(), &[])).collect()
     }
 
-    /// Encrypts connections between members that share this secret.
+    /// Sets the cipher that encrypts connections between members that share this secret.
     #[must_use]
     pub fn encrypted_by(self, cipher: Arc<dyn Cipher>) -> Self {
         Self { cipher: Some(cipher), ..self }
     }
 
-    /// Encrypts connections between members that share this secret. `None` without a secret:
-    /// encryption without one does not keep out an attacker in the middle.
+    /// Returns the cipher for connections between members. Returns `None` if no cipher is set, or
+    /// if the secret is empty, because encryption without a secret does not stop a man in the
+    /// middle.
     pub fn cipher(&self) -> Option<&Arc<dyn Cipher>> {
         self.cipher.as_ref().filter(|_| !self.is_empty())
     }
@@ -73,7 +75,7 @@ impl Secret {
         Self { bytes, ..self.clone() }
     }
 
-    /// True when there is no secret. Then everybody who reaches a peer's port is accepted as a
+    /// Returns true if no secret is set. Anyone who can reach the peer port can then connect as a
     /// member.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()

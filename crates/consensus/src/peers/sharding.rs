@@ -1,4 +1,5 @@
-//! What a handshake says about shards, and so which of a machine's members a connection is for.
+//! Defines the shard information in a handshake, which selects the replica on the accepting node
+//! that a connection is for.
 
 use std::io;
 use std::time::Duration;

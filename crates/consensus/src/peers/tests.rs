@@ -1,5 +1,5 @@
-//! Handshakes between members that can encrypt and members that can't, also with an attacker in the
-//! middle.
+//! Tests handshakes between members with and without encryption, including handshakes with a man in
+//! the middle.
 
 mod large;
 

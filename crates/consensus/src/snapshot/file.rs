@@ -1,4 +1,4 @@
-//! The snapshot file.
+//! Defines the snapshot file format, and writes and manages snapshot files.
 //!
 //! ```text
 //! "QUORSNAP" | format u32 | header length u32 | header crc32c u32 | header

@@ -1,4 +1,4 @@
-//! The receiving side: takes the pieces of one transfer at a time, in order.
+//! Receives the pieces of a snapshot in order, for one transfer at a time.
 
 use super::Piece;
 use crate::{Index, NodeId, Term};

@@ -1,4 +1,4 @@
-//! The sending side: the snapshot file in parts, as they are sent.
+//! Reads a snapshot file in pieces for transfer to another member.
 
 use bytes::Bytes;
 use quorate_env::DiskFile;

@@ -1,4 +1,4 @@
-//! Tests of the tail, with a log whose entries need more memory than is allowed.
+//! Tests the entry cache with a log whose entries exceed the cache's memory limit.
 
 use raft::{GetEntriesContext, Storage};
 

@@ -1,9 +1,11 @@
-//! The tree on disk: `lsm-tree`, used for sorted bulk flushes, reads and compaction.
+//! Wraps the on-disk LSM tree (`lsm-tree`), which the engine uses for sorted bulk flushes, reads
+//! and compaction.
 //!
-//! Its memtable stays empty and it has no journal: what is not flushed yet is in the overlay and in
-//! the Raft log. A flush writes sorted tables beside the others, syncs them, and then one small
-//! file that names them (see `decisions/0010`), so it takes effect as a whole or not at all,
-//! applied index included. While a state is being filled, the index may wait for its seal.
+//! The tree's memtable stays empty and the tree has no journal, because unflushed records are in
+//! the in-memory overlay and in the Raft log. A flush writes and syncs new sorted tables, and then
+//! one small file that lists them (see `decisions/0010`), so the flush and its applied index take
+//! effect atomically. While a new state is being loaded, writing the index may be deferred until
+//! the state is sealed.
 
 pub(super) mod guard;
 

@@ -1,4 +1,5 @@
-//! The tree's part of a visit: first the records that were read ahead, then the rest from the tree.
+//! Supplies the on-disk records for a range scan: first the prefetched records, and then the
+//! remainder from the LSM tree.
 
 use bytes::Bytes;
 

@@ -1,8 +1,8 @@
-//! Records that were read or written lately, by key. It makes a GET of a hot key as fast as in
-//! memory.
+//! Caches recently read or written records by key, so that a GET of a hot key is as fast as with
+//! the memory engine.
 //!
-//! Invariant: a cached record is always the present one. Every put and delete passes here, and a
-//! record that another thread has read is admitted only while it can't be out of date.
+//! Invariant: a cached record is always current. Every put and delete updates the cache, and a
+//! record that another thread has read is admitted only if it can't be stale.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 

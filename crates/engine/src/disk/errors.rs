@@ -1,4 +1,4 @@
-//! The errors of the disk engine.
+//! Classifies and constructs the disk engine's errors.
 
 use crate::engine::EngineError;
 

@@ -1,8 +1,8 @@
-//! Records that were read from the tree for the next batch, and must stay in memory until it is
-//! written.
+//! Pins the records that were prefetched from the LSM tree for the next batch in memory until that
+//! batch is written.
 //!
-//! Invariant: they are the tree's present content; the end of a flush clears them. What the batch
-//! writes is in the overlay, which is asked first.
+//! Invariant: the records match the tree's current content, so they are cleared when a flush
+//! completes. The batch's own writes go to the in-memory overlay, which lookups check first.
 
 use std::collections::BTreeMap;
 

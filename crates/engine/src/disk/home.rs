@@ -1,4 +1,5 @@
-//! The directory of the disk engine's states, and which of them are complete.
+//! Manages the disk engine's directory, which holds one LSM tree per *state* (a full copy of the
+//! data), and records which states are complete.
 //!
 //! ```text
 //! engine/
@@ -9,11 +10,11 @@
 //!   damaged          what was found wrong; kept until the directory is moved away
 //! ```
 //!
-//! A state that is being filled has no mark, and a restart removes it. The newest of the complete
-//! ones (the one with the highest applied index) is the node's. So the node switches to another
-//! state when that one's mark appears, and a crash at any point leaves the old one or the new one.
-//! No other crate writes here or reads these files. That is why this file does not go through
-//! `quorate-env`: the tree uses its own files.
+//! A state that is still being loaded has no `whole-<n>` marker, and a restart removes it. The node
+//! uses the complete state with the highest applied index. Writing the marker therefore switches
+//! states atomically: a crash at any point leaves either the old state or the new one. No other
+//! crate accesses these files. This module bypasses `quorate-env` because the tree does its own
+//! file I/O.
 
 use std::fs;
 use std::io::{self, Write as _};

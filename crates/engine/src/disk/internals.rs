@@ -1,5 +1,5 @@
-//! All that the engine uses of `lsm-tree` beyond its documented interface: hidden modules and
-//! methods, and the layout of its files.
+//! Isolates the engine's dependencies on undocumented parts of `lsm-tree`: hidden modules, hidden
+//! methods and file layouts.
 //!
 //! These may change with any release, so the version is pinned (`docs/decisions/0043`). Before an
 //! upgrade, check the new version's changes against this module. A test keeps such uses out of

@@ -1,19 +1,18 @@
-//! Marks: all that a write must know about the record that it replaces or removes. A mark says that
-//! there is no record, or that the record is "plain": nothing else belongs to it, such as an expiry
-//! ([`crate::Engine::mark_plain`]). It takes ten bytes, where the record would take hundreds. So
-//! far more keys fit than into the cache of records, and a write to any of them need not read the
-//! tree.
+//! Caches *marks*, which let a write replace or delete a record without reading it from disk. A
+//! mark states either that the key has no record, or that the record is "plain", meaning that it
+//! has no associated data such as an expiry ([`crate::Engine::mark_plain`]). A mark takes ten bytes
+//! where a record would take hundreds, so this cache covers far more keys than the record cache.
 //!
-//! A key is known by 80 bits of a keyed hash, compared with those of the twelve keys of its bucket.
-//! So a key without a mark is taken for another one with a chance of 1 in 10^23 per write. Nobody
-//! can search for two such keys: the hash is SipHash-1-3 with a random key of this process.
+//! A key is identified by 80 bits of a keyed hash, which are compared with the hashes of the twelve
+//! keys in its bucket. The probability of a false match is 1 in 10^23 per write. An attacker can't
+//! search for collisions, because the hash is SipHash-1-3 with a random per-process key.
 //!
-//! Invariant: a mark describes the last put of its key, or the key was found absent and nothing was
-//! put since. Every put and delete passes here. The changes of the open batch are taken in when it
-//! ends, so that the batch never removes a mark that it is about to need. Until then the overlay,
-//! which is asked first, answers for their keys; a key that is removed from the overlay without a
-//! tombstone needs [`Marks::turn_absent`]. Between batches, a caller that marks an absent key is
-//! told when another key has lost its mark for it.
+//! Invariant: a mark describes the last put of its key, or the key was found absent and has not
+//! been put since. Every put and delete updates the marks. The changes of the open batch are
+//! applied when the batch ends, so that the batch never evicts a mark that it still needs. Until
+//! then, lookups find the changed keys in the overlay, which is checked first; removing a key from
+//! the overlay without a tombstone requires [`Marks::turn_absent`]. Between batches, a caller that
+//! marks an absent key is told if this evicted another key's mark.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -1,4 +1,5 @@
-//! Visits several layers at once. For each key, the newest layer that knows it decides.
+//! Merges range scans of several storage layers. For each key, the newest layer that contains the
+//! key wins.
 
 use std::ops::ControlFlow;
 

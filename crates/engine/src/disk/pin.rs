@@ -1,4 +1,4 @@
-//! A frozen state of the tree, for reading.
+//! Pins a version of the LSM tree, so that readers see an unchanging state.
 
 use std::sync::Arc;
 

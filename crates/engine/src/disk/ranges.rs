@@ -1,13 +1,12 @@
-//! Ranges that are in memory as a whole, so that a visit of them needs neither the device nor a
-//! merge of layers. The owner says which keys belong together ([`Grouping`]): the elements of a
+//! Caches entire key ranges in memory, so that scanning them needs neither disk reads nor a merge
+//! of layers. The engine's owner defines the ranges ([`Grouping`]); each holds the elements of one
 //! collection.
 //!
-//! A range gets here in two ways. A new one is here from its first record on. An older one is
-//! loaded on another thread once its misses have cost about as much as loading it does.
+//! A new range is cached from its first record. An existing range is loaded on another thread once
+//! its cache misses have cost about as much as loading it would.
 //!
-//! Invariant: a range that is here has exactly the present records. Every put and delete passes
-//! here. Those that arrive during a load are kept, and applied to the loaded range when the load
-//! ends.
+//! Invariant: a cached range contains exactly the current records. Every put and delete updates the
+//! cache. Changes that arrive during a load are buffered, and applied when the load completes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,8 +1,9 @@
-//! The state of a disk engine, for reading, while the engine itself is on another thread.
+//! Provides a read-only copy of a disk engine's state for use while the engine is on another
+//! thread.
 //!
-//! The read-only copy is a second owner of the overlays' trees, and it pins the tree on the disk.
-//! The caches stay with the engine, so a record that is in no overlay is cold here. When the
-//! engine's own work ends meanwhile, its results are taken in once the engine is back.
+//! The copy shares the in-memory overlays and pins the on-disk tree. The caches stay with the
+//! engine, so any record outside the overlays needs a disk read. Results of background work that
+//! completes in the meantime are processed when the engine returns.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What a disk engine knows without the device: the caches, the marks of keys, and the overlays
-//! with records that are not durable yet.
+//! Serves lookups from the disk engine's in-memory layers: the caches, the key marks, and the
+//! overlays of unflushed records.
 
 use std::cell::{Cell, RefCell};
 

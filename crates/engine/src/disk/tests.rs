@@ -1,5 +1,5 @@
-//! The disk engine keeps the contract, whichever thread does its work and however small its steps
-//! are.
+//! Tests that the disk engine satisfies the engine contract, whichever thread runs its background
+//! work and however small the steps of that work are.
 
 #![expect(clippy::disallowed_methods, reason = "tests that damage and count the engine's files")]
 

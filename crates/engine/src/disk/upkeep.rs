@@ -1,5 +1,5 @@
-//! Background work of a disk engine on other threads (flushes, compaction, opening the tree again)
-//! and its results.
+//! Schedules the disk engine's background work (flushing, compacting and reopening the tree), and
+//! processes the results.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A frozen state of the disk engine.
+//! Implements the disk engine's view, an immutable point-in-time copy of its state.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
-//! How much of a tree's disk space holds data that nobody can read any more, and when it is worth
-//! freeing.
+//! Estimates how much of the LSM tree's disk space holds obsolete data, and decides when a full
+//! compaction is worthwhile.
 //!
 //! A deleted or overwritten record stays in its table until that table is merged with the newer
-//! one. A separated value stays longer: the merge only counts it. The next merge removes its file,
-//! or rewrites the rest of it when at least a quarter is unused. With large values the tables are
-//! tiny and are hardly ever merged by themselves. So each flush looks up a sample of the records
-//! that it replaces, to estimate how many bytes are wasted. When these are many compared with the
-//! rest, all tables are merged: then the merge costs less than it frees.
+//! one. A value in a separate value file stays longer: the first merge only counts it as garbage,
+//! and the next merge removes the file, or rewrites it if at least a quarter is unused. With large
+//! values, the tables are tiny and rarely trigger a merge. So each flush looks up a sample of the
+//! records that it replaces to estimate the garbage. When the garbage is large relative to the live
+//! data, all tables are merged, because the reclaimed space then justifies the cost.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How the key of a record is stored in the tree on disk.
+//! Encodes record keys for storage in the on-disk LSM tree.
 //!
 //! ```text
 //!   [00]                                  the meta record: what the tree holds as a whole

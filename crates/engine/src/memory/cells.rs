@@ -1,4 +1,4 @@
-//! The keys of a leaf and its short values, one after the other in one allocation.
+//! Stores a leaf's keys and short values contiguously in one allocation.
 //!
 //! ```text
 //!   bytes   | prefix | rest of key 0, value 0 | rest of key 1, value 1 | ...

@@ -1,7 +1,7 @@
-//! Moves records to new allocations.
+//! Defragments memory by moving records to new allocations.
 //!
-//! An allocator can give a page back only when nothing in it is used. After many deletions, a few
-//! records keep many pages. Allocated again, they fill the gaps in fewer pages.
+//! An allocator can release a page only when the page is entirely unused. After many deletions, a
+//! few records can pin many pages. Reallocating those records packs them into fewer pages.
 
 use super::key::Probe;
 use super::node::{Books, Node, SharedNode, own};

@@ -1,11 +1,10 @@
-//! Fetches the cache lines of several lookups side by side, before the lookups are made.
+//! Prefetches the cache lines for a batch of upcoming lookups in parallel.
 //!
-//! A lookup is a chain of cache misses: node, fingerprints, key, value. The address of each is
-//! known only when the one before has arrived. One after the other, 16 lookups wait 16 times as
-//! long as one. Here all of them take each step together: the loads of a step depend on nothing but
-//! the step before, so the processor has them under way at once. (Group prefetching: Chen et al.,
-//! "Improving Hash Join Performance through Prefetching", ICDE 2004.) The lookups that follow find
-//! everything in the cache, and also the path down the tree ([`super::path`]).
+//! A lookup is a chain of dependent cache misses: node, fingerprints, key, value. Run sequentially,
+//! 16 lookups stall 16 times as long as one. This module advances all lookups one step at a time.
+//! The loads within a step are independent, so the CPU overlaps them. (Group prefetching: Chen et
+//! al., "Improving Hash Join Performance through Prefetching", ICDE 2004.) The actual lookups then
+//! hit the CPU cache, and reuse the path through the tree ([`super::path`]).
 
 use std::hint::black_box;
 

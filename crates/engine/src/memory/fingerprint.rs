@@ -1,4 +1,5 @@
-//! One byte per record of a leaf, to find a key without touching the other keys.
+//! Stores a one-byte hash for each record of a leaf, so that a lookup finds its key without reading
+//! the other keys.
 //!
 //! A leaf's keys fill many cache lines that are rarely in the cache; a binary search would miss it
 //! several times. The fingerprints of a whole leaf fill half a cache line, and a wrong match

@@ -1,5 +1,5 @@
-//! The first bytes in which the separators of a node differ, as numbers. A search compares these
-//! "heads" before it looks at a separator.
+//! Speeds up searches in inner nodes with *heads*: the first bytes after the separators' common
+//! prefix, stored as integers. A search compares heads before it reads a full separator.
 //!
 //! Keys of one database begin with the same bytes (space, database, often a word of the user's), so
 //! comparing whole keys wastes time on these. The eight bytes behind them decide nearly every

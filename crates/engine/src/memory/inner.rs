@@ -1,4 +1,5 @@
-//! Inner nodes: children and the separators between them.
+//! Implements the B+tree's inner nodes, which hold child pointers and the separator keys between
+//! them.
 
 use super::heads::{HEADS_BYTES, Heads, Spot};
 use super::key::{Key, Probe};

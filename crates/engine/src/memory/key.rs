@@ -1,4 +1,5 @@
-//! The separators of inner nodes, short ones inline; and the probe that is compared with them.
+//! Defines the separator keys of inner nodes, which are stored inline if they are short, and the
+//! search key that is compared with them.
 //!
 //! With every key in a box of its own, each comparison of a binary search would follow a pointer
 //! into cold memory. 30 bytes plus a length and a tag fill half a cache line, so a search touches

@@ -1,4 +1,4 @@
-//! Leaves: records in key order.
+//! Implements the B+tree's leaves, which hold records in key order.
 
 use super::cells::Cells;
 use super::fingerprint::Fingerprints;

@@ -1,4 +1,4 @@
-//! Figures about the live tree. They change with the tree, so it is never walked to count them.
+//! Maintains the live tree's statistics incrementally, so that reporting them needs no traversal.
 
 use super::inner::INNER_BYTES;
 use super::key::Key;

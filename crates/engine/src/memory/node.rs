@@ -1,4 +1,4 @@
-//! Nodes: shared between the live tree and its views, copied when a shared node must change.
+//! Defines the B+tree's nodes, which the live tree shares with its views and copies on write.
 
 use super::inner::Inner;
 use super::key::Key;

@@ -1,12 +1,13 @@
-//! Paths down the tree that earlier lookups have found, for the lookups that follow.
+//! Caches the root-to-leaf paths of recent lookups for reuse by later lookups.
 //!
 //! A write looks up its key twice (first the old record, then the place for the new one), and the
 //! batch has already looked it up before that to load its cache lines. The path is the same each
 //! time, so it is searched once and then followed. And the next key of a list or a stream
 //! mostly belongs into the leaf of the last one that began with the same bytes.
 //!
-//! A path is a guess, not a promise: every user checks that it ends at the key, or at the leaf
-//! where the key belongs, and searches if not. So paths need no update when the tree changes.
+//! A cached path is only a hint. Every caller verifies that the path leads to the key or to the
+//! leaf where the key belongs, and otherwise searches from the root. Paths therefore need no
+//! invalidation when the tree changes.
 
 use std::cell::Cell;
 

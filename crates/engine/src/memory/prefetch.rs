@@ -1,4 +1,4 @@
-//! Asks the processor for cache lines, without waiting for them.
+//! Issues non-blocking CPU prefetches for cache lines.
 //!
 //! A processor can track a few dozen misses, and may drop prefetches beyond that. So long runs
 //! of lines wait in a [`Queue`], and are asked for one by one while the tree does other work.

@@ -1,4 +1,5 @@
-//! The state of a memory engine, for reading, while the engine itself is on another thread.
+//! Provides a read-only copy of a memory engine's state for use while the engine is on another
+//! thread.
 
 use std::sync::Arc;
 

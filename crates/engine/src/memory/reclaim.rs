@@ -1,9 +1,9 @@
-//! Nodes and values that the live tree and its views no longer use: counted at once, freed in small
-//! steps.
+//! Incrementally frees the nodes and values that neither the live tree nor any view uses. Their
+//! size is accounted for immediately.
 //!
-//! Freeing a large tree at once would stop the engine for a tenth of a second or more. So nobody
-//! drops the last owner of a node. The node is put into the queue here, and [`Reclaim::work`] frees
-//! it child by child and value by value.
+//! Freeing a large tree at once would stall the engine for a tenth of a second or more. So the last
+//! reference to a node is queued instead of dropped, and [`Reclaim::work`] frees the node's
+//! children and values one at a time.
 //!
 //! Invariant: every owner of a node gives it up through [`Reclaim::release`]. With [`last_owner`],
 //! exactly one owner notices that it was the last, even if the owners are on different threads.

@@ -1,4 +1,4 @@
-//! The sizes of nodes, on which several parts of the tree depend.
+//! Defines the node size constants that several parts of the B+tree share.
 
 /// Records of a full leaf. Copying a leaf that a view holds touches the reference count of every
 /// value, which costs a cache miss each. Larger leaves would make writes beside a view slower, and

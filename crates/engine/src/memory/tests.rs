@@ -1,5 +1,5 @@
-//! What only the memory engine promises: the shape of its tree, its figures, and that old nodes are
-//! freed.
+//! Tests the properties that are specific to the memory engine: the tree's shape, its statistics,
+//! and the freeing of unused nodes.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! The value of a deleted record, in an engine that lies over another state.
+//! Defines the tombstone value, which marks a deleted record when a memory engine is an overlay on
+//! another state.
 //!
 //! In a leaf it is a flag, so that deleting allocates nothing. Outside of a leaf, its address
 //! distinguishes it from any other value.

@@ -1,4 +1,4 @@
-//! The live tree: looks up, inserts and removes, from the root down.
+//! Implements lookup, insertion and removal in the live (mutable) B+tree.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,4 +1,5 @@
-//! What the open batch has replaced since a savepoint, so that it can be put back.
+//! Records the values that the open batch has replaced since a savepoint, so that the batch can be
+//! rolled back.
 
 use bytes::Bytes;
 

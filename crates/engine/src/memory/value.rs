@@ -1,5 +1,5 @@
-//! Values that are too long for the cells of a leaf. A small one is in one allocation with the
-//! count of its owners, a large one is kept as it was given.
+//! Represents a value that is too long to be stored inline in a leaf. A smaller value shares one
+//! allocation with its reference count, and a large value keeps the caller's buffer.
 
 use bytes::{Bytes, BytesMut};
 use triomphe::Arc;

@@ -1,5 +1,5 @@
-//! The values of a leaf that are too long for its cells. Each has an allocation of its own, which
-//! a copy of the leaf shares.
+//! Holds the values of a leaf that are too long to be stored inline. Each value has its own
+//! allocation, which copies of the leaf share.
 
 use super::sizes::LEAF_MAX;
 use super::value::{MOVED_BYTES_MAX, Value};

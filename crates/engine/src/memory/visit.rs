@@ -1,4 +1,4 @@
-//! Visits ranges of records, in either direction.
+//! Scans ranges of records in ascending or descending key order.
 
 use std::ops::ControlFlow;
 

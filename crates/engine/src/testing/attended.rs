@@ -1,4 +1,4 @@
-//! An engine that does its own background work, for tests without worker threads.
+//! Wraps an engine and runs its background work, for tests that have no worker threads.
 
 use std::fmt;
 use std::sync::mpsc;

@@ -1,8 +1,8 @@
-//! Runs two engines side by side and panics at the first difference. For tests.
+//! Runs every operation on two engines and panics at the first difference, for use in tests.
 //!
-//! The first engine answers. The second one is asked the same and must give the same answer.
-//! Answers of [`Engine::replaced`] are checked with the second one's record and with what was
-//! marked. Views are compared record by record as they are read.
+//! The caller receives the first engine's results. Results of [`Engine::replaced`] are checked
+//! against the second engine's record and the keys that were marked. Views are compared record by
+//! record as they are read.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! The contract of an engine as a program: one function per "Must:", named after its rule.
+//! Provides the conformance tests for storage engines: one function for each "Must:" requirement,
+//! named after the requirement.
 //!
 //! Every engine runs [`check`] in its tests, and one that survives a restart [`check_reopen`] too.
 //! A broken rule is a panic that says what was seen. Keys have at least one byte here, because the

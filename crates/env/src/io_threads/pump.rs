@@ -1,4 +1,4 @@
-//! The I/O thread's side of a connection: moves bytes between the socket and the queues.
+//! Copies bytes between a connection's socket and its queues, on an I/O thread.
 
 use std::io;
 use std::mem::MaybeUninit;

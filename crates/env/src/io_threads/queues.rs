@@ -1,4 +1,4 @@
-//! What the two sides of a connection share.
+//! Defines the queues that the event loop and an I/O thread share for one connection.
 
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! The protocol's side of a connection whose socket is on an I/O thread.
+//! Implements the stream that protocol code uses for a connection whose socket is on an I/O thread.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! A connection on an I/O thread behaves like its socket.
+//! Tests that a connection on an I/O thread behaves like the underlying socket.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};

@@ -1,8 +1,8 @@
 //! Wakes the tasks of another thread in batches.
 //!
-//! To wake a sleeping thread takes a system call, which costs about as much as the write that the
-//! thread is to save. So wakers are gathered until the other ready tasks of their sender have run.
-//! Then one task of the receiving thread is woken, and that wakes the others there.
+//! Waking a sleeping thread takes a system call, which costs about as much as the socket write that
+//! is being offloaded. So wakers are collected until the sending thread's other ready tasks have
+//! run. Then one task on the receiving thread is woken, and that task wakes the others.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! A disk in memory. It lives as long as its last handle, also after the node that used it.
+//! Implements an in-memory disk. Its content lives until the last handle is dropped, so it can
+//! outlive a node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::file::{MemoryFile, Shared};
 use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 
-/// Files by path, in memory. Written data count as durable at once, because they are lost only with
-/// the process. Clones are the same disk.
+/// An in-memory file system. Writes count as durable immediately, but all data is lost when the
+/// process exits. Clones share the same files.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     tree: Arc<Mutex<Tree>>,
@@ -73,7 +74,7 @@ impl Tree {
 }
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> Self {
         Self::default()
     }

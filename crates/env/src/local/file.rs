@@ -1,4 +1,4 @@
-//! A file in memory: pages that exist only where something was written.
+//! Implements a sparse in-memory file, which allocates a page only when the page is written.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};

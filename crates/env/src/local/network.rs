@@ -1,4 +1,4 @@
-//! Listeners and connections between the nodes of one process, and ways to interrupt them.
+//! Implements listeners, connections and network partitions for nodes that run in one process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -15,10 +15,10 @@ use crate::net::{Connecting, Listener, Net, Stream};
 /// The first port for listeners that ask for any port.
 const FIRST_PORT: u16 = 1024;
 
-/// A network within the process. Clones are the same network.
+/// An in-process network that connects nodes without sockets. Clones share the same network.
 ///
-/// As with TCP, no bytes of a connection are lost or change their order. A cut holds bytes back
-/// until it is healed, and attempts to connect wait.
+/// As with TCP, a connection never loses or reorders bytes. During a partition, data and connection
+/// attempts wait until the partition is healed.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     pub(super) wire: Arc<Wire>,
@@ -70,24 +70,27 @@ impl State {
 }
 
 impl Network {
-    /// A network without hosts.
+    /// Creates a network that has no hosts yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The network for the node `name`. Its addresses are `name:port`.
+    /// Returns the network interface for the node `name`, whose addresses have the form
+    /// `name:port`.
     pub fn host(&self, name: impl Into<String>) -> Host {
         Host { wire: Arc::clone(&self.wire), name: name.into() }
     }
 
-    /// From now on nothing from `from` arrives at `to`; the other direction stays open.
+    /// Blocks all traffic from the host `from` to the host `to`. The opposite direction is
+    /// unaffected.
     pub fn cut_one_way(&self, from: &str, to: &str) {
         let mut state = self.wire.state();
         state.cuts.insert((from.to_owned(), to.to_owned()));
         self.wire.has_cuts.store(true, Ordering::Release);
     }
 
-    /// From now on nothing arrives between the two sides.
+    /// Partitions the network by blocking all traffic between the hosts in `side` and the hosts in
+    /// `other`.
     pub fn cut(&self, side: &[&str], other: &[&str]) {
         for a in side {
             for b in other {
@@ -97,7 +100,7 @@ impl Network {
         }
     }
 
-    /// Heals all cuts. Bytes that were held back arrive now.
+    /// Heals all partitions, and delivers the data that they had blocked.
     pub fn heal(&self) {
         let waiting = {
             let mut state = self.wire.state();
@@ -109,7 +112,7 @@ impl Network {
     }
 }
 
-/// One node's access to the network.
+/// One node's interface to a [`Network`].
 #[derive(Clone, Debug)]
 pub struct Host {
     wire: Arc<Wire>,

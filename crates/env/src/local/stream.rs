@@ -1,4 +1,4 @@
-//! A connection inside of the process: two pipes, each of which a cut can block.
+//! Implements an in-process connection as two pipes, each of which a network partition can block.
 
 use std::io;
 use std::pin::Pin;

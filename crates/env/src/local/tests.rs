@@ -1,4 +1,4 @@
-//! The environment inside of the process keeps its contracts.
+//! Tests that the in-process network and disk satisfy their contracts.
 
 use std::future::{Future, poll_fn};
 use std::io::ErrorKind;

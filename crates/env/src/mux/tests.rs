@@ -1,4 +1,4 @@
-//! All ways in which the first bytes of a connection may arrive.
+//! Tests protocol detection for all the ways in which a connection's first bytes can arrive.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

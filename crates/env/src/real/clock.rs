@@ -1,4 +1,4 @@
-//! The machine's clocks.
+//! Implements `Clock` with the operating system's clocks.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

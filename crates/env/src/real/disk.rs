@@ -1,4 +1,4 @@
-//! The machine's disk.
+//! Implements `Disk` on the operating system's file system.
 
 use std::cell::Cell;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};

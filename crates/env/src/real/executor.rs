@@ -7,9 +7,9 @@ use std::pin::Pin;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime, Runtime};
 use tokio::task::LocalSet;
 
-/// Runs `work` to its end on the calling thread, together with the tasks that it spawns. These are
-/// then dropped. It is cheaper than an [`Executor`], which makes two more system calls whenever a
-/// socket wakes a task.
+/// Runs `work` to completion on the calling thread. Tasks that `work` spawns run alongside it, and
+/// are dropped when it completes. This is cheaper than an [`Executor`], which makes two more system
+/// calls whenever a socket wakes a task.
 ///
 /// # Errors
 /// The system can't provide a runtime.
@@ -36,8 +36,9 @@ fn run_erased(runtime: LocalRuntime, work: Pin<Box<dyn Future<Output = ()> + '_>
     runtime.shutdown_background();
 }
 
-/// An executor on the calling thread, with everything that [`super::env`] needs. Dropping it waits
-/// for nothing: a name lookup may take half a minute, and would delay the end of the process.
+/// An executor on the calling thread that provides the runtime for [`super::env`]. Dropping it does
+/// not wait for background work, because a name lookup could delay the process's exit by half a
+/// minute.
 #[derive(Debug)]
 pub struct Executor {
     /// `None` only while being dropped.
@@ -45,16 +46,17 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// A new executor.
+    /// Creates an executor.
     ///
     /// # Errors
-    /// The system can't provide it.
+    /// The system can't provide a runtime.
     pub fn new() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         Ok(Self { runtime: Some(runtime) })
     }
 
-    /// Runs `work` to its end, together with the tasks that it spawns. These are then dropped.
+    /// Runs `work` to completion. Tasks that `work` spawns run alongside it, and are dropped
+    /// afterwards.
     pub fn run<F: Future>(&self, work: F) -> F::Output {
         let tasks = LocalSet::new();
         match &self.runtime {

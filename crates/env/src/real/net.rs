@@ -1,4 +1,4 @@
-//! The machine's sockets: TCP with `TCP_NODELAY`.
+//! Implements `Net` with TCP sockets that have `TCP_NODELAY` set.
 
 use std::io;
 use std::os::fd::AsFd as _;

@@ -1,4 +1,4 @@
-//! The system calls that differ between Linux and other Unix systems, such as macOS.
+//! Wraps the system calls that differ between Linux and other Unix systems, such as macOS.
 //!
 //! The portable implementation is also compiled into the tests on Linux, where it must pass the
 //! same disk contract.

@@ -1,10 +1,10 @@
-//! Removes a large file without holding up the device.
+//! Removes a large file without stalling other writes to the device.
 //!
 //! On a volume that is mounted with `discard`, the device is told of all freed blocks at once, and
 //! other writes wait until it has dealt with them. So the file is truncated in steps first.
 //!
-//! A removed file must stay whole for whoever has it open. Each handle therefore holds a shared
-//! lock, and only a file that can be locked exclusively is truncated.
+//! A removed file must remain intact for readers that still have it open. Each handle therefore
+//! holds a shared lock, and a file is truncated only if it can be locked exclusively.
 
 use std::fs::{self, File};
 use std::io;

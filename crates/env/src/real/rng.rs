@@ -1,4 +1,4 @@
-//! The machine's random numbers, through a cryptographically strong generator.
+//! Implements `Rng` with a cryptographically secure generator.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! The machine's threads, and tokio's tasks.
+//! Implements `Tasks` with operating system threads and tokio tasks.
 
 use std::future::Future as _;
 use std::pin::pin;

@@ -1,4 +1,4 @@
-//! The real environment keeps its contracts.
+//! Tests that the production environment satisfies its contracts.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};

@@ -1,4 +1,5 @@
-//! A thread with a runtime of its own. Everything that belongs to it is dropped there.
+//! Runs a future on a dedicated thread with its own runtime. The future and its tasks are dropped
+//! on that thread.
 
 use std::future::Future;
 use std::io;
@@ -9,7 +10,8 @@ use tokio::sync::oneshot;
 
 use super::executor::{local_runtime, run_on};
 
-/// A thread that runs a future to its end, together with the tasks that it spawns.
+/// A handle to a thread that runs a future to completion, along with the tasks that the future
+/// spawns.
 #[derive(Debug)]
 pub struct Thread<T> {
     thread: Option<JoinHandle<()>>,
@@ -46,8 +48,8 @@ where
 }
 
 impl<T> Thread<T> {
-    /// Waits, on any runtime or without one, until everything has ended; `None` when the thread has
-    /// panicked.
+    /// Waits for the thread's work to finish, and returns the future's output, or `None` if the
+    /// thread panicked. This works with any async runtime, or without one.
     pub async fn ended(&mut self) -> Option<T> {
         (&mut self.output).await.ok()
     }

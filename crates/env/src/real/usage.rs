@@ -1,4 +1,4 @@
-//! The resources that this process has used, from `/proc`; nothing on systems without it.
+//! Reads this process's resource usage from `/proc`. Systems without `/proc` report no usage.
 
 use std::fs::read_to_string;
 use std::sync::LazyLock;

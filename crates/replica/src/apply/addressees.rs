@@ -1,4 +1,4 @@
-//! Finds the clients that the answers of one entry are for.
+//! Matches the replies of an applied entry to the clients that are waiting for them.
 
 use std::ops::Range;
 use std::time::Duration;

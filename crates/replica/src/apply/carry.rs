@@ -1,4 +1,5 @@
-//! Executes the parts of an entry on a keyspace, either the state machine's or a trial's.
+//! Executes the commands of an entry on a keyspace, either for the state machine or for a trial
+//! execution on the leader.
 
 use quorate_api::{Reply, Watch};
 use quorate_engine::EngineError;

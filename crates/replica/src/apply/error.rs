@@ -1,4 +1,4 @@
-//! Why a committed entry can't be applied.
+//! Defines the errors that prevent a committed entry from being applied.
 
 use quorate_engine::EngineError;
 

@@ -1,8 +1,8 @@
-//! Notices that committed entries wait long for their turn, although applying goes on.
+//! Detects a backlog of committed entries while the state machine is still making progress.
 //!
-//! That happens behind a long entry, and when clients send more work than the engine does in the
-//! meantime. Their commands only wait for their turn, so they must not be given up as if there
-//! were no majority.
+//! A backlog builds up behind a slow entry, or when clients send work faster than the engine can
+//! apply it. The affected commands are merely queued, so they must not time out as if the quorum
+//! were lost.
 
 use std::time::Duration;
 

@@ -1,12 +1,13 @@
-//! Applies long entries off the loop. One command on a million keys takes seconds. On the loop it
-//! would delay heartbeats and votes, and the leader would lose its lead. So the state machine moves
-//! to a lane with the entry. Meanwhile reads use a read-only copy: the view from before the entry.
-//! Later entries wait in the [queue](crate::apply::queue).
+//! Applies expensive entries on a worker thread. A command on a million keys takes seconds; on the
+//! event loop, it would delay heartbeats and votes and cost the leader its leadership. So the state
+//! machine moves to a worker thread with the entry. Meanwhile, reads use a read-only copy of the
+//! state before the entry, and later entries wait in the [queue](crate::apply::queue).
 //!
-//! An entry is long if it has very many arguments, or if it exceeds its budget on the loop. Then
-//! what it has done there is rolled back (`docs/decisions/0031`).
+//! An entry counts as *long* if it has very many arguments, or if it exceeds its work budget on the
+//! event loop. In the second case, its partial changes are rolled back first
+//! (`docs/decisions/0031`).
 //!
-//! If the engine has no read-only copy, the loop applies the entry.
+//! If the engine can't provide a read-only copy, the event loop applies the entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

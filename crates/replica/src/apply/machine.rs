@@ -1,5 +1,5 @@
-//! The state machine: committed entries into the keyspace, answers out. A pure function of state
-//! and entry: the same on every replica.
+//! Implements the state machine, which applies committed entries to the keyspace and produces
+//! replies. The result depends only on the state and the entry, so it is the same on every replica.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! Brings the records that an entry reads into memory before its turn, so that the loop does not
-//! wait for the disk.
+//! Loads the records that an entry will read before the entry is applied, so that the event loop
+//! does not block on the disk.
 //!
-//! The entry's arguments name most of these records. Those of housekeeping, and the elements of
-//! large collections, depend on the data, so a dry run on a lane finds them. The dry run decides
-//! nothing: a record that it misses only costs a wait.
+//! The entry's arguments identify most of these records. The records that housekeeping reads and
+//! the elements of large collections depend on the data, so a dry run on a worker thread finds
+//! them. The dry run does not affect results: a record that it misses only causes a blocking read.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Committed entries that are not applied yet, in order.
+//! Queues committed entries in log order until they can be applied.
 //!
 //! ```text
 //!   the first entry is ready       ─► it is applied on the loop

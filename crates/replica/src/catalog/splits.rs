@@ -1,4 +1,4 @@
-//! What the steps of a split do to a state.
+//! Applies the steps of a shard split to the replicated state.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The kinds of cross-slot requests that clients have sent recently, each with an example.
+//! Records the kinds of cross-slot requests that clients have sent recently, with one example of
+//! each.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The newest entries of the log, for an operator. They are read and shortened on a worker thread.
+//! Produces an abbreviated listing of the newest log entries for an operator. A worker thread reads
+//! and abbreviates the entries.
 
 use std::collections::BTreeMap;
 

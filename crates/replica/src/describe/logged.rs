@@ -1,4 +1,5 @@
-//! The writes in an entry, for those who search the archive, and for the node that fills it.
+//! Extracts the writes from a log entry, for archive searches and for the node that writes the log
+//! archive.
 
 use quorate_api::{Args, Spec};
 use quorate_consensus::Group;

@@ -1,4 +1,5 @@
-//! The digests that members have reported, and the verdict on this node's state.
+//! Stores the state digests that members have reported, and the verdict on whether this node has
+//! diverged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

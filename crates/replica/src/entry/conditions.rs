@@ -1,4 +1,5 @@
-//! The parts in front of a request that say what must hold for it to take effect.
+//! Encodes the preconditions that can precede a request in an entry. The request takes effect only
+//! if they still hold when it is applied.
 
 use quorate_api::acl::AclVersion;
 use quorate_api::scope::Scope;

@@ -1,4 +1,5 @@
-//! How long parts and entries may take to apply, and what an entry's header says of that.
+//! Estimates the cost of applying an entry and its parts, and encodes that estimate in the entry's
+//! header.
 
 use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};

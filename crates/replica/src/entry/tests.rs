@@ -1,4 +1,4 @@
-//! Entries: golden bytes, round trips, and malformed bytes.
+//! Tests the entry encoding with golden bytes, round trips and malformed input.
 
 use quorate_api::{Idempotency, OwnedCall};
 

@@ -1,5 +1,5 @@
-//! The followers that must hear of a commit at once. Others hear of it with the next append or
-//! heartbeat, which saves a message for each entry.
+//! Tracks the followers that must be notified of a commit immediately. Other followers learn the
+//! commit index from the next append or heartbeat, which saves one message per entry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

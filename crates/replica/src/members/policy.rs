@@ -1,4 +1,4 @@
-//! The bytes of a policy for members, in the log, in the members table and between members.
+//! Encodes the member policy for the log, the member table and peer messages.
 
 use std::time::Duration;
 

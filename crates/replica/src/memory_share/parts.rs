@@ -1,7 +1,8 @@
-//! With eviction: each member's part of its machine's memory (`docs/decisions/0073`).
+//! Computes each replica's share of its node's memory when eviction is enabled
+//! (`docs/decisions/0073`).
 //!
-//! A member may take all that the others leave. When the machine is full, the largest shards evict
-//! down to a common size, and the smaller ones keep what they have.
+//! A replica may use all memory that the other replicas leave free. When the node is full, the
+//! largest shards evict keys until they reach a common size, and smaller shards keep their data.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

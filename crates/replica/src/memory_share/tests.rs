@@ -1,4 +1,5 @@
-//! How members share a machine: examples, and random writers that are faster than eviction.
+//! Tests how replicas share a node's memory, with fixed examples and with random writers that
+//! outpace eviction.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,13 +1,15 @@
-//! Attempts that go into the entry of their push, right behind it (`docs/decisions/0023`).
+//! Inserts the retry (*attempt*) of a blocked command directly after the push that unblocks it, in
+//! the same entry (`docs/decisions/0023`).
 //!
 //! ```text
 //!   as handed in   | RPUSH q a |                    | LPOP q |
 //!   as proposed    | RPUSH q a | attempt: BRPOP q 0 | LPOP q |
 //! ```
 //!
-//! So a blocked client is answered with the commit of the push, and no later command takes its
-//! element. A trial looks at the keys that each part has changed, and asks a [`Carrier`] for the
-//! next client. Trials wait for all earlier entries, so plain pushes have a shortcut: [`Carried`].
+//! The blocked client thus gets its reply when the push commits, and no later command can take its
+//! element. A trial execution checks which keys each part changed, and asks a [`Carrier`] for the
+//! next blocked client. Trials must wait for all earlier entries, so plain pushes use a fast path,
+//! [`Carried`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

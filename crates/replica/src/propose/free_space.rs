@@ -1,12 +1,13 @@
-//! How much the next entry may add to the data, and whether only a trial can tell that it fits
-//! (`docs/decisions/0032`).
+//! Computes how much data the next entry may add under the memory limit, and whether a trial
+//! execution is needed to find out if the entry fits (`docs/decisions/0032`).
 //!
 //! ```text
 //!   0 ── data ──┬── proposed, not applied ──┬── free ──┤ limit ── reserve ──┤ ceiling
 //! ```
 //!
-//! Below the limit, any write may begin. Beyond it, a write may begin only if it removes something
-//! first, as a worker's script does. No write may end beyond the ceiling.
+//! Below the limit, any write may start. Above the limit, a write may start only if it first
+//! removes data, as the script of a job queue worker does. No write may leave the data size above
+//! the ceiling.
 
 use quorate_api::{CommandId, command};
 use quorate_env::Mono;

@@ -1,5 +1,6 @@
-//! Entries that are tried out on the leader before they are proposed: those with scripts
-//! (`docs/decisions/0019`), and those that may not fit into the memory (`docs/decisions/0032`).
+//! Executes an entry speculatively on the leader before it is proposed. This *trial* is needed for
+//! entries that contain scripts (`docs/decisions/0019`) or may exceed the memory limit
+//! (`docs/decisions/0032`).
 //!
 //! ```text
 //!   as handed in   | SET a 1 | EVAL ... | INCR b |
@@ -8,13 +9,13 @@
 //!   as proposed    | SET a 1 | tried: reply, SET c 1 | INCR b |
 //! ```
 //!
-//! The trial runs the entry with its own index, time and seed. So the commands that a script has
-//! written have the same results when they are applied.
+//! The trial uses the entry's actual index, timestamp and seed, so a script's write commands
+//! produce the same results when they are applied.
 //!
-//! If a part does not fit, the entry ends before it, and the part comes first in a later entry.
-//! Only a first part is refused for the space it has taken. The entry then ends after it, because
-//! the layer still has its writes. A refused part is logged as a tried part with the error and no
-//! commands.
+//! If a part of the entry does not fit into memory, the entry ends before that part, which becomes
+//! the first part of a later entry. Only a first part is rejected for its memory use. The entry
+//! then ends after the rejected part, because the temporary layer still contains its writes. A
+//! rejected part is logged as a `tried` part with the error and no commands.
 
 mod calls;
 mod ending;

@@ -1,10 +1,10 @@
-//! Batches with scripts, or that may not fit into the memory: tried out on the loop, or on a lane
-//! if that takes long, and then proposed.
+//! Schedules the trial execution of batches that contain scripts or may exceed the memory limit,
+//! and proposes the result. A trial runs on the event loop, or on a worker thread if it is slow.
 //!
-//! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
-//! change of members enters it anyway, or a blocked client of the entry gives up, the trial starts
-//! again, unless a script was killed in it. If the leader loses its lead, the trial has changed
-//! nothing.
+//! While a trial runs on the worker thread, no other entry may be appended: writes wait, but reads
+//! continue. If a membership change is appended anyway, or a blocked client that the entry serves
+//! stops waiting, the trial restarts, unless one of its scripts was killed. If the node loses
+//! leadership, the trial has no effect.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The read barrier (Raft's ReadIndex, section 6.4 of Ongaro's thesis): rounds, questions and
-//! leases.
+//! Implements the read barrier (Raft's ReadIndex, section 6.4 of Ongaro's thesis). A leader obtains
+//! the read index from a heartbeat round or its lease, and a follower requests the index from the
+//! leader.
 
 use quorate_api::{Consistency, Error};
 use quorate_consensus::peers::LinkKind;

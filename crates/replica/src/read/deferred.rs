@@ -1,13 +1,14 @@
-//! Reads that the loop has deferred. They run again on a lane, on a view of the same state.
+//! Reruns reads that the event loop could not complete on a worker thread, against a view of the
+//! same state.
 //!
 //! ```text
 //!   a read with scripts  ─► `script-reads`, where it delays only other scripts
 //!   any other read       ─► `reads`, under a larger budget ─► beyond that, `long-reads`
 //! ```
 //!
-//! A long read keeps the view on which it was first tried. So it sees nothing newer than later,
-//! faster reads of its session saw. Its answer is large, so long reads run one at a time, and a
-//! client must take one answer before its next is made.
+//! A long read keeps the view of its first attempt, so it never sees newer data than later, faster
+//! reads of the same session. Long reads produce large replies, so they run one at a time, and a
+//! client must consume one reply before its next reply is built.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};

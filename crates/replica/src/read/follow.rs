@@ -1,4 +1,5 @@
-//! A blocking read, such as XREAD with BLOCK: it is repeated when its keys change.
+//! Implements blocking reads, such as XREAD with BLOCK, by rerunning the read whenever its keys
+//! change.
 //!
 //! No other member is involved, because this node sees the changes when it applies them. The first
 //! read has the session's consistency. Repetitions use this node's own state, which is never older

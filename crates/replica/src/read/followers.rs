@@ -1,4 +1,4 @@
-//! The blocked stream reads of this node, by key.
+//! Indexes this node's blocked stream reads by key.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

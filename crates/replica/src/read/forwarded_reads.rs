@@ -1,11 +1,13 @@
-//! Read forwarding: a follower whose disk is full sends reads to the leader.
+//! Forwards reads to the leader while this follower's disk is full.
 //!
-//! Such a follower can't store new entries, so a read that must see them would wait in vain. The
-//! leader executes the read through its own barrier, and returns the answer with its index. Reads
-//! change nothing, so one that is lost, or reaches a former leader, is sent again. A session has
-//! one read there at a time, because one that is repeated could see more than a later one has.
+//! Such a follower can't store new entries, so a read that must see them would never complete. The
+//! leader executes the read through its own read barrier, and returns the reply with its index.
+//! Reads have no side effects, so a read that is lost or reaches a former leader is retried. Each
+//! session forwards one read at a time, because a retried read could otherwise see newer data than
+//! a later read.
 //!
-//! Writes are not forwarded then, because their answers come from applying them *here*.
+//! Writes are not forwarded while the disk is full, because a node produces the reply to a write by
+//! applying it *locally*.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};

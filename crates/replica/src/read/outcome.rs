@@ -1,4 +1,4 @@
-//! The outcome of a read.
+//! Defines the possible outcomes of executing a read.
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;

@@ -1,8 +1,8 @@
-//! Reads that overtake committed entries which can't be applied soon (`docs/decisions/0015`).
+//! Lets reads bypass committed entries that can't be applied soon (`docs/decisions/0015`).
 //!
-//! A read must see the state at its read index. If no entry up to that index changes its keys, the
-//! applied state gives the same answer. The keys of the entries are collected on a lane, because
-//! there may be a million.
+//! A read must see the state at its read index. If no unapplied entry up to that index changes the
+//! read's keys, the applied state gives the same result. A worker thread collects the keys of those
+//! entries, because there may be a million.
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
-//! The queues in which reads wait until this node may answer them.
+//! Queues reads until this node is allowed to serve them.
 //!
-//! Reads that need no other member run at the end of their turn, so that their lookups overlap and
-//! their answers leave together. The others go: `gathering` -> a round (leader) or a question to
-//! the leader (follower) -> `indexed`, with the index that must be applied -> executed. A round or
-//! question serves all reads that were waiting when it started. The [`Window`] says how many may be
-//! under way.
+//! Reads that need no other member run at the end of the event loop iteration, so that their
+//! lookups overlap and their replies are sent together. Other reads start in `gathering`, wait for
+//! a heartbeat round (on the leader) or a read index request (on a follower), and then stay in
+//! `indexed` until their read index is applied. One round or request serves all reads that were
+//! waiting when it started. The [`Window`] limits the number of rounds or requests in flight.
 
 use std::collections::VecDeque;
 

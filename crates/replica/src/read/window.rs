@@ -1,8 +1,9 @@
-//! How many read rounds, or requests to the leader, may be under way at once.
+//! Limits how many heartbeat rounds or read index requests may be in flight at once.
 //!
-//! A read that comes during a round needs one that starts later. If it waits for the end of the
-//! first, it takes two round trips. But a round costs the same for one read as for a thousand. So
-//! rounds overlap only as far as the round trip is long, and near members have one at a time.
+//! A read that arrives during a round needs a later round. If that round waits for the first to
+//! finish, the read takes up to two round trips. On the other hand, a round costs the same for one
+//! read as for a thousand. So the number of overlapping rounds grows with the round-trip time, and
+//! members with low latency run one round at a time.
 
 use std::time::Duration;
 

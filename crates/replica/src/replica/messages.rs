@@ -1,4 +1,5 @@
-//! When the node has a replica send its messages to the other members.
+//! Provides the methods that the node calls to send a replica's pending messages to the other
+//! members.
 
 use std::task::Context;
 

@@ -1,4 +1,4 @@
-//! What the node may tell its replica, or ask it to do.
+//! Provides the methods through which the node notifies and controls a replica.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Replicas that are driven without a process.
+//! Tests replicas by driving them directly, without a node.
 
 mod cluster;
 mod ownership;

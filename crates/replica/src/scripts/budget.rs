@@ -1,4 +1,5 @@
-//! How long scripts may keep the loop. One that needs more starts again on a lane.
+//! Limits how long scripts may run on the event loop. A script that exceeds the limit restarts on a
+//! worker thread.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The Lua code that a command asks for, and how it is run. Trials and reads both come here.
+//! Looks up and runs the Lua code that a command refers to, both for trial executions on the leader
+//! and for read-only scripts.
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};

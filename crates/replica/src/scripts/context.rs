@@ -1,4 +1,5 @@
-//! The commands without keys that a script may call, and the commands that it may not call.
+//! Implements the keyless commands that scripts may call, and rejects the commands that scripts may
+//! not call.
 
 use std::sync::Arc;
 

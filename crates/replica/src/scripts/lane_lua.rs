@@ -1,5 +1,5 @@
-//! The Lua VMs of lanes, kept between jobs. A new VM would compile its scripts again, which costs
-//! more than running most of them.
+//! Keeps the Lua VMs of worker threads alive between jobs. A new VM would have to recompile its
+//! scripts, which usually costs more than running them.
 //!
 //! A VM can't move between threads, so each thread keeps its own, one for each replica: the
 //! simulator runs all nodes on one thread, and a run must not depend on earlier ones.

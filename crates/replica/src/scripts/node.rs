@@ -1,4 +1,5 @@
-//! What scripts learn of the node that runs them (subscribers, INFO), and what it counts of them.
+//! Exposes node information (subscribers and INFO) to scripts, and collects the node's script
+//! statistics.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Write;

@@ -1,4 +1,5 @@
-//! EVAL_RO, EVALSHA_RO and FCALL_RO, on the loop or on a [view](crate::read::deferred).
+//! Executes EVAL_RO, EVALSHA_RO and FCALL_RO, either on the event loop or against a
+//! [view](crate::read::deferred) on a worker thread.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The functions that run on a node's lanes, for FUNCTION STATS.
+//! Tracks the Lua functions that are running on a node's worker threads, for FUNCTION STATS.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! How long commands were executed, for the slow log.
+//! Records the execution time of commands for the slow log.
 //!
-//! Only work on a lane is timed. The loop has a budget for each command, so all that takes long is
-//! on a lane, and a short command does not pay for reading the clock.
+//! Only work on worker threads is timed. The event loop limits the work for each command, so every
+//! slow command runs on a worker thread, and fast commands avoid the cost of reading the clock.
 
 use std::collections::VecDeque;
 use std::time::Duration;

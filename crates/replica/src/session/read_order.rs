@@ -1,9 +1,9 @@
-//! Keeps the reads of one session in order when one of them is executed a second time.
+//! Keeps a session's reads in order when one of them has to be executed again.
 //!
-//! A read that meets a key which has just expired waits for a timestamp, and then sees a newer
-//! state. The later reads of its session must not show an older state, so they wait too. If the
-//! waiting read ran on a lane, some later reads may be answered already. The client can't have
-//! received those answers, because answers leave in order, so they are taken back and the reads are
+//! A read that finds a just-expired key waits for a newer timestamp to commit, and then sees a
+//! newer state. Later reads of the session must not return an older state, so they wait too. If the
+//! waiting read ran on a worker thread, some later reads may already have replies. Replies are sent
+//! in order, so the client has not received them yet; they are discarded, and those reads are
 //! executed again.
 //!
 //! A read that is [passed to the leader](crate::read::forwarded_reads) also holds up the later

@@ -1,5 +1,5 @@
-//! Who has sent which commands of a session. A client may log in as another user, or send RESET,
-//! before its earlier commands are applied.
+//! Records which user sent each command of a session. A client may authenticate as another user or
+//! send RESET before its earlier commands are applied.
 
 use std::rc::Rc;
 

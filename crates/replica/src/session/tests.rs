@@ -1,4 +1,4 @@
-//! The order in which commands run, wait and are answered.
+//! Tests the order in which a session's commands are executed, held and answered.
 
 use super::*;
 use quorate_api::Reply;

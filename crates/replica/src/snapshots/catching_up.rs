@@ -1,4 +1,4 @@
-//! The leader keeps its log for members that are behind, and says why one can't catch up
+//! Retains the leader's log entries for lagging members, and reports why a member can't catch up
 //! (`docs/decisions/0051`).
 //!
 //! ```text

@@ -1,13 +1,15 @@
-//! Divides the volume between log and state, so that the log can always be cut.
+//! Divides the volume's space between the log and the state, so that the log can always be
+//! compacted.
 //!
 //! ```text
 //!   memory engine   | newest snapshot | space for the next one | log ...... |
 //!   disk engine     | (the engine)    | space to merge tables  | log ...... |
 //! ```
 //!
-//! Cutting the log needs a snapshot. If the log took the space for that snapshot, the disk would
-//! stay full whatever was deleted. So the log is cut earlier. If the state leaves too little space
-//! for a log, writes that may grow it are refused.
+//! Compacting the log requires a snapshot. If the log used up the space for that snapshot, the disk
+//! would stay full no matter how many keys were deleted, so the log is compacted before that
+//! happens. If the state leaves too little space for the log, writes that may grow the state are
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Writes, reads and checks snapshot files, and encodes the note that is stored with a sealed
-//! state.
+//! Writes, reads and verifies snapshot files, and encodes the metadata (the *note*) that is stored
+//! with a complete engine state.
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};

@@ -1,4 +1,4 @@
-//! Flushes, for an engine that makes its state durable by itself.
+//! Schedules flushes for an engine that persists its own state and so needs no snapshot files.
 
 use super::Replay;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Snapshot files, for an engine that keeps its state only in memory.
+//! Creates snapshot files for an engine that keeps its state only in memory.
 
 use super::Replay;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! Decides when a large state gets an early snapshot, before the log has grown to the state's size.
+//! Decides when to snapshot a large state early, before the log has grown to the size of the state.
 //!
-//! A restart replays the log, which takes several times as long per key as loading a snapshot. But
-//! a snapshot of a large state costs too much to make it often beside many writes. So it is made
-//! early only while the log grows slowly, and only for a small share of the time.
+//! A restart replays the log, which takes several times as long per key as loading a snapshot.
+//! However, frequent snapshots of a large state are too expensive under heavy write load. So early
+//! snapshots are taken only while the log grows slowly, and may use only a small fraction of the
+//! time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Bugs on purpose, to prove that the simulator finds them.
+//! Implements deliberate snapshot bugs, which verify that the simulator detects such bugs.
 
 use bytes::Bytes;
 use quorate_consensus::Index;

@@ -1,4 +1,4 @@
-//! A snapshot that arrives, until Raft accepts it.
+//! Manages an incoming snapshot from its first piece until Raft accepts it.
 
 pub(crate) mod landing;
 

@@ -1,4 +1,4 @@
-//! Where the pieces of a snapshot come from.
+//! Produces the pieces of an outgoing snapshot, from a snapshot file or from a view of the state.
 
 use bytes::Bytes;
 use quorate_consensus::snapshot::{PIECE_BYTES, PieceSource, SnapshotEncoder, SnapshotError};

@@ -1,4 +1,4 @@
-//! Clients of this node that wait.
+//! Tracks this node's clients that are waiting in a blocking command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The messages about tickets between a node and the leader.
+//! Encodes the messages that a node and the leader exchange about blocked commands.
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};

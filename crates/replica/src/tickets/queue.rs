@@ -1,4 +1,4 @@
-//! The leader's queue of the blocked commands of all nodes.
+//! Maintains the leader's queue of the blocked commands from all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Which tickets the leader tries when elements arrive.
+//! Tests which blocked commands the leader retries when elements are pushed.
 
 use quorate_api::OwnedCall;
 use quorate_consensus::Term;

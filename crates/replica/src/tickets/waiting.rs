@@ -1,4 +1,4 @@
-//! The blocked commands that the leader has, by ticket and by key.
+//! Indexes the blocked commands that are registered with the leader, by ticket and by key.
 
 use std::collections::{BTreeMap, BTreeSet};
 

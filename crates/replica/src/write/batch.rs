@@ -1,4 +1,5 @@
-//! Commands that wait to become a log entry, and the batches that are on their way.
+//! Collects write commands into batches for the log, and tracks the batches that have been
+//! forwarded or proposed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

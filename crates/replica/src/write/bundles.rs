@@ -1,4 +1,5 @@
-//! Appends for followers that no commit waits for are sent in bundles (`docs/decisions/0061`).
+//! Delays and bundles the appends to followers that commits do not depend on
+//! (`docs/decisions/0061`).
 //!
 //! Each append costs a follower a sync and several wake-ups, and several that arrive together cost
 //! hardly more than one. So a spare follower, which commits do not wait for, gets its appends with

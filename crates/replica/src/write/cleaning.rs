@@ -1,11 +1,12 @@
-//! The pace of housekeeping: it follows the amount of garbage, within a share of the loop's time.
+//! Adapts the rate of housekeeping to the amount of garbage, within a share of the event loop's
+//! time.
 //!
 //! The leader proposes rounds that remove expired keys, flushed databases and old idempotency keys.
-//! The limit of a round is in its entry, so all members remove the same. If a round leaves
-//! something, a larger one follows at once. When the share of time is used up, a round goes along
-//! with clients' writes, and removes more than they add. A few bytes can also add a million
-//! elements (COPY). So if rounds stay behind for seconds, their share becomes half of the time.
-//! Removing costs less than creating, so garbage can't pile up.
+//! Each round's limit is in its entry, so all members remove the same data. If a round leaves
+//! garbage, a larger round follows immediately. Once the time share is used up, rounds are attached
+//! to client writes, and remove more than those writes add. However, a short command such as COPY
+//! can add a million elements, so if housekeeping lags for seconds, its share rises to half of the
+//! time. Removing data costs less than creating it, so garbage can't accumulate.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Eviction: beyond the memory limit, the leader has keys chosen on a lane, and deletes them with
-//! an entry of its own (`docs/decisions/0038`).
+//! Evicts keys when the data exceeds the memory limit. The leader selects keys on a worker thread,
+//! and proposes an entry that deletes them (`docs/decisions/0038`).
 //!
 //! ```text
 //!   0 ── data ──┤ limit ── half of the reserve ──┤ writes that grow the data wait

@@ -1,14 +1,15 @@
-//! Group commit: how long writes gather before they become an entry.
+//! Implements group commit: it decides how long writes accumulate before they are proposed as one
+//! entry.
 //!
-//! An entry costs about the same for one command as for a hundred: messages, a sync, several
-//! wake-ups. So while entries are uncommitted, the next one is sealed only when it has at least as
-//! many commands as they have together. That needs no timer: each commit lowers the threshold, and
-//! without uncommitted entries a write goes at once.
+//! An entry costs about the same for one command as for a hundred: messages, a sync and several
+//! wake-ups. So while entries are uncommitted, the next entry is proposed only when it has at least
+//! as many commands as all of them combined. This needs no timer: each commit lowers the threshold,
+//! and a write is proposed immediately if no entry is uncommitted.
 //!
-//! That rule alone splits clients that wait for their answers into two halves. One half commits
-//! while the other gathers, and each waits for two entries. So after an entry is answered, the next
-//! one waits for most of its clients to return, at most as long as an entry takes. Then all go
-//! together. Each wait in vain doubles the number of entries that go without waiting.
+//! On its own, that rule splits synchronous clients into two halves. One half commits while the
+//! other accumulates, so every write waits for two entries. To avoid this, after an entry's replies
+//! are sent, the next entry waits for most of those clients to write again, but no longer than an
+//! entry takes. Each unsuccessful wait doubles the number of subsequent entries that skip the wait.
 //!
 //! If commits take long (a distant majority), a write waits at most [`GATHER_TIME`] for others.
 

@@ -1,4 +1,4 @@
-//! Writes that no session has encoded: the steps of staging, and those of the node itself.
+//! Submits internally generated writes: the steps of a staged command, and the node's own commands.
 
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;

@@ -1,20 +1,20 @@
-//! Reads that are answered between the writes of a batch.
+//! Implements *placed* reads, which are pipelined reads that execute between the writes of a batch.
 //!
-//! The pipeline `SET k 1`, `GET k`, `SET k 2` becomes a batch of two writes, and a read that is
-//! placed after the first. Only the writes are sent and logged. The session's node answers the read
-//! when it applies the entry, from the state at that place. A wide read, such as SCAN, only takes a
-//! view of that state, and is answered on a lane.
+//! The pipeline `SET k 1`, `GET k`, `SET k 2` becomes a batch of two writes, with a read placed
+//! after the first. Only the writes are sent and logged. The session's node executes the read at
+//! that position while it applies the entry. A read of many keys, such as SCAN, only takes a view
+//! at that position, and runs on a worker thread.
 //!
 //! ```text
 //!   batch   | SET k 1 |         | SET k 2 |        the entry, on every node
 //!                      | GET k |                   beside it, on this node
 //! ```
 //!
-//! A read is placed only in a batch that was not sent yet. Then its call comes before the proposal
-//! and its answer after the commit, as linearizability requires. A sent entry
-//! may be committed already, and so may later entries whose writers have been answered
-//! (`docs/decisions/0004`). A batch that is returned and sent again was certainly not applied, so
-//! its reads are as safe as its writes.
+//! A read is placed only in a batch that has not been sent yet. The read is then invoked before the
+//! proposal and answered after the commit, as linearizability requires. A batch that was sent may
+//! already be committed, and so may later writes that have been acknowledged
+//! (`docs/decisions/0004`). A batch that the leader returned was certainly not applied, so
+//! resending it is as safe for its reads as for its writes.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;

@@ -1,12 +1,14 @@
-//! Commands that store a large collection, executed as many short writes (`docs/decisions/0028`).
+//! Implements *staging*, which executes a command that stores a large collection as many short
+//! writes (`docs/decisions/0028`).
 //!
 //! ```text
 //!   STAGE.BEGIN ─► plan, on a lane ─► STAGE.PUT, one at a time ─► STAGE.PUBLISH ─► the reply
 //!                        └──── a source has changed: STAGE.DROP, and the command as it is ────►
 //! ```
 //!
-//! The client's node sends the steps through a session of its own, like any other client. So they
-//! reach whichever member leads. A process stages one command at a time: a plan is large.
+//! The client's node submits the steps through an internal session, so they reach the current
+//! leader like any client's commands. A node stages one command at a time, because a plan needs
+//! much memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

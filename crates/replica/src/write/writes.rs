@@ -1,4 +1,5 @@
-//! Forwards writes to the leader, and answers those that can't be proposed or are lost.
+//! Forwards writes to the leader, and returns errors for writes that can't be proposed or were
+//! lost.
 
 use std::task::Context;
 use std::time::Duration;

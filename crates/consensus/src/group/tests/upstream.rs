@@ -1,4 +1,4 @@
-//! The defects of raft-rs 0.7.0 whose fixes are not released (`docs/decisions/0043`).
+//! Tests for the defects in raft-rs 0.7.0 that have no released fix (`docs/decisions/0043`).
 
 use std::task::{Context, Poll, Waker};
 

@@ -1,8 +1,8 @@
-//! The pace at which the next segment is filled with zeros, and old ones are removed.
+//! Throttles the zero-filling of the next segment and the removal of old segments.
 //!
-//! A write of the log needs several turns of the device, and at each it would wait behind a piece
-//! of zeros. So while the log is written, the next segment is filled only as fast as the present
-//! one is used up.
+//! A log write needs several device operations, and each could queue behind a chunk of zeros. So
+//! while the log is being written, the next segment is filled only as fast as the active segment is
+//! consumed.
 
 use std::time::Duration;
 

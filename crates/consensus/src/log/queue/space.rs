@@ -1,5 +1,5 @@
-//! Space: what fits into the present segments, how large the next one must be, and whether the log
-//! may have another one.
+//! Accounts for the log's disk space: whether a write fits into the existing segments, how large
+//! the next segment must be, and whether another segment is allowed.
 
 use super::{WriteQueue, WriterState};
 use crate::Share;

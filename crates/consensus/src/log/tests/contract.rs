@@ -1,4 +1,4 @@
-//! What the log promises while nothing goes wrong.
+//! Tests the log's guarantees in the absence of faults.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

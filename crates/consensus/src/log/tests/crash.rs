@@ -1,4 +1,5 @@
-//! The power fails at every operation of a run, then at every operation of the recovery, and so on.
+//! Injects a power failure at every disk operation of a run, and then recursively at every
+//! operation of the recovery.
 
 use super::disk::{Crash, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};

@@ -1,4 +1,4 @@
-//! Damaged bytes and missing files are never accepted and never cause a panic.
+//! Tests that the log detects corrupt bytes and missing files without panicking.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
-//! A disk in memory that behaves like real disks at their worst. It loses everything that was not
-//! synced, keeps any part of the last write, fails an fsync and then forgets it, becomes full,
-//! loses power at any operation, and flips bits.
+//! Provides an in-memory disk with worst-case behaviour. It can lose all unsynced data, persist any
+//! part of the last write, report a failed fsync only once, run out of space, lose power at any
+//! operation, and flip bits.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice};

@@ -1,4 +1,4 @@
-//! The exact bytes of format 1, and a log in that format that must still open.
+//! Checks the exact bytes of log format 1, and that a stored log in that format still opens.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! A full disk: entries are refused before they are proposed, votes still have space, and the log
-//! recovers by itself.
+//! Tests the log on a full disk: entries are rejected before they are proposed, votes can still be
+//! written, and the log recovers automatically.
 
 use std::io::ErrorKind;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The oracle: what a log may contain after a crash.
+//! Provides the test oracle that decides which log contents are valid after a crash.
 //!
 //! Every batch consists of a few steps (one per record), in the order of submission. After a crash
 //! the log must contain the result of the first `n` steps, for some `n` that covers each

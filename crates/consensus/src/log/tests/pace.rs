@@ -1,4 +1,4 @@
-//! The next segment is filled, and old ones are removed, at a pace that follows the writes.
+//! Tests that the zero-filling and removal of segments are throttled to the write rate.
 
 use std::io::ErrorKind;
 

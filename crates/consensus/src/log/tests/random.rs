@@ -1,4 +1,5 @@
-//! Any bytes and any edits lead to an error or the truth, never to a panic.
+//! Tests that arbitrary file contents and edits produce either an error or correct data, and never
+//! a panic.
 
 use std::path::Path;
 

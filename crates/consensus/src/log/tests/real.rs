@@ -1,5 +1,4 @@
-//! The log on a real disk and a real thread: everything fits together, and the cost of a write is
-//! measured.
+//! Tests the log end to end on a real disk with real threads, and measures the cost of a write.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A log that must stay small: it has small segments, larger ones where a batch needs them, and a
-//! limit. After a cut it can grow again.
+//! Tests a log with a size limit: it uses small segments unless a batch needs a larger one, and can
+//! grow again after compaction.
 
 use super::disk::Crash;
 use super::model::{Oracle, open, submit, take};

@@ -1,4 +1,5 @@
-//! The power fails in the middle of one write: any of its blocks may be on the disk or missing.
+//! Tests recovery from a power failure during a write, after which any subset of the write's blocks
+//! may be on disk.
 
 use std::path::PathBuf;
 

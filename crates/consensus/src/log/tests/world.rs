@@ -1,5 +1,5 @@
-//! The environment of these tests: a clock that only the test moves, threads that run their jobs at
-//! once or on request, and a log.
+//! Provides the fixture for the log's tests: a log, a manually advanced clock, and workers that run
+//! their jobs immediately or on request.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! What a large frame costs the loop, in bytes per turn and in copies.
+//! Tests how many bytes of a large frame are processed per event loop iteration, and how often they
+//! are copied.
 
 use std::pin::pin;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Reads and checks a snapshot: from its file, or from its pieces as they arrive.
+//! Reads and verifies a snapshot, either from a file or incrementally as it arrives from a peer.
 
 use bytes::{Bytes, BytesMut};
 use quorate_env::DiskFile;

@@ -1,4 +1,4 @@
-//! How a snapshot reaches its device, and how it is read without one.
+//! Tests how a snapshot is written to disk, and how it is decoded without a file.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

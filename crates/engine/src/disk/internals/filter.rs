@@ -1,10 +1,10 @@
-//! The filter of a table: it tells which keys the table certainly does not have.
+//! Queries a table's Bloom filter, which rules out keys that the table does not contain.
 //!
-//! The lookup of a new key asks the filters of all runs of the first level. There are dozens, and
-//! nearly all say no. The tree's own filters read their header again for each lookup, and each step
-//! waits for the one before. Here the header is read once. A caller first asks many filters for two
-//! bits each, which the processor can do side by side ([`Filter::is_likely`]), and then asks the
-//! few that are left for all bits.
+//! A lookup of a new key checks the filters of all runs in the first level. There are dozens, and
+//! nearly all checks are negative. The filters of `lsm-tree` parse their header on every lookup and
+//! probe sequentially. This implementation parses the header once. A caller first probes two bits
+//! in each of many filters, which the CPU can do in parallel ([`Filter::is_likely`]), and then
+//! probes all bits in the few remaining filters.
 
 use std::fs::File;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Values that the tree keeps outside of its tables, in files of their own.
+//! Reads the values that the LSM tree stores in separate value files instead of in its tables.
 //!
 //! ```text
 //!   "BLOB" | checksum u128 | seqno u64 | key length u16 | value length u32 | stored length u32 | key | value

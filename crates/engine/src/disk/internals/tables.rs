@@ -1,4 +1,5 @@
-//! The tables of a tree between two changes of it, and how a key or a range is looked up in them.
+//! Captures an immutable list of the LSM tree's tables, and looks up keys and ranges in those
+//! tables.
 //!
 //! The tree's own lookups take the lock that a flush or a compaction holds while it writes its
 //! manifest. That takes five syncs, so a cold read would wait half a second or more on a slow disk.

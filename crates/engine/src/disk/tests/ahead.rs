@@ -1,5 +1,5 @@
-//! Records that were read ahead are known without the device until they are no longer needed or no
-//! longer true.
+//! Tests that prefetched records stay available without disk reads until they are unneeded or
+//! stale.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! What a crash leaves behind, and that writes go on after it.
+//! Tests which data survives a crash, and that the engine accepts writes afterwards.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Damaged data is found and noted, and is not taken for a failing device.
+//! Tests that corruption is detected, recorded, and distinguished from device errors.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

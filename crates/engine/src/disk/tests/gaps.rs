@@ -1,5 +1,5 @@
-//! Deleted records are passed a few times, not again by every visit. The tests count passed
-//! records, not time.
+//! Tests that repeated scans do not keep traversing the same tombstones. The tests count traversed
+//! records instead of measuring time.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What is known about a key without its record.
+//! Tests the cache of key marks, which lets a write avoid reading the record that it replaces.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Ranges that are in use are in memory as a whole, and show what the other layers show.
+//! Tests that frequently used ranges are cached in full, and stay consistent with the other layers.
 
 use super::*;
 use crate::work::Work;

@@ -1,4 +1,4 @@
-//! Without space on the disk or in memory, the engine does what it can, and it frees space.
+//! Tests how the engine keeps operating and reclaims space when disk space or memory runs out.
 
 use std::path::Path;
 

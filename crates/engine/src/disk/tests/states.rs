@@ -1,5 +1,5 @@
-//! The states of one directory: which one is opened, which are removed, and that looking at them
-//! changes nothing.
+//! Tests which of the states in a directory is opened, which are removed, and that inspecting them
+//! modifies nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Flushes and compaction while others read.
+//! Tests flushes and compactions that run concurrently with reads.
 
 use std::time::Duration;
 

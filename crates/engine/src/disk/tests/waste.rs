@@ -1,5 +1,5 @@
-//! Deleted data give their disk space back, even when nobody writes any more. The tests measure the
-//! files on the disk, not the engine's figures.
+//! Tests that the disk space of deleted data is reclaimed even after writes stop. The tests measure
+//! file sizes instead of relying on the engine's statistics.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The model that engines are compared with, and the random numbers that drive the comparison.
+//! Provides the reference model that engines are compared with, and the random number generator
+//! that drives the comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

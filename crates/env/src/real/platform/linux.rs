@@ -1,4 +1,4 @@
-//! The system calls that only Linux provides.
+//! Wraps the system calls that only Linux provides.
 
 use std::fs::File;
 use std::io;

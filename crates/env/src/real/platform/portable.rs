@@ -1,4 +1,4 @@
-//! Fallbacks that need only POSIX.
+//! Provides POSIX fallbacks for the Linux-specific system calls.
 //!
 //! Syncing needs no fallback: on macOS, the standard library implements both `sync_data` and
 //! `sync_all` with `F_FULLFSYNC`, which also flushes the drive's cache.

@@ -1,4 +1,5 @@
-//! The commands that scripts call during a trial: carried out, and collected for the entry.
+//! Executes the commands that a script calls during a trial execution, and collects its writes for
+//! the log entry.
 
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Where a tried entry ends, if it does not take all that was handed in.
+//! Decides where an entry ends when its trial execution can't include all submitted requests.
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_api::{Reply, ReplyError};

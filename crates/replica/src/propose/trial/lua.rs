@@ -1,4 +1,5 @@
-//! The commands of a trial that need Lua: calls of scripts and functions, and what loads them.
+//! Handles the commands in a trial execution that need Lua: calling and loading scripts and
+//! functions.
 
 use std::collections::BTreeSet;
 

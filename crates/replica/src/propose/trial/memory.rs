@@ -1,5 +1,5 @@
-//! What a trial does with a part for which the free space does not suffice: the entry ends before
-//! it, or the part is refused as a whole.
+//! Handles a request that exceeds the free memory during a trial execution: either the entry ends
+//! before the request, or the whole request is rejected.
 
 use quorate_api::command::Cost;
 use quorate_api::{ErrorCode, Reply, size};

@@ -1,4 +1,5 @@
-//! The attempts that a trial puts behind a part, for the blocked clients that it serves.
+//! Inserts retries of blocked commands after the write that unblocks them, during a trial
+//! execution.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Entries with scripts, made and then applied by two replicas.
+//! Builds entries that contain scripts, and tests them by applying them on two replicas.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The queue of reads, the encoding of answers and errors, and malformed bytes.
+//! Tests the queue of forwarded reads and the encoding of their replies and errors, including
+//! malformed input.
 
 use quorate_api::Reply;
 

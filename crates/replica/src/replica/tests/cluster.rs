@@ -1,4 +1,4 @@
-//! Several replicas, and the network between them.
+//! Provides a test cluster of several replicas that are connected by a simulated network.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

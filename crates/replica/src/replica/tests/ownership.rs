@@ -1,4 +1,5 @@
-//! A shard executes only what its own record allows, whatever a router sends it.
+//! Tests that a shard executes only the requests that its own ownership record allows, regardless
+//! of what a router sends.
 
 use std::task::{Context, Poll, Waker};
 

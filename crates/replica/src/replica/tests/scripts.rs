@@ -1,8 +1,9 @@
-//! Runs the [goldenscript]s in `testscripts`. `QUORATE_BLESS=1` writes down what happened instead.
+//! Runs the [goldenscript]s in `testscripts`. Set `QUORATE_BLESS=1` to overwrite the expected
+//! output with the actual output.
 //!
-//! A word in capitals begins a command of a client, and the commands of a block are sent together.
-//! The other words are those of [`Script::act`] and [`setups`]. The output shows who leads, the
-//! entries that leaders append, the background work that ends, and what clients hear.
+//! An upper-case word starts a client command, and the commands in one block are sent together.
+//! [`Script::act`] and [`setups`] define the other commands. The output shows the leader, the
+//! entries that leaders append, completed background jobs, and the replies to clients.
 
 use std::collections::BTreeSet;
 use std::error::Error;

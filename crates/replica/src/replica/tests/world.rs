@@ -1,4 +1,5 @@
-//! One replica with all that a node would give it: a clock, lanes, a log and clients.
+//! Provides a test fixture with one replica and the services that a node would supply: a clock,
+//! worker threads, a log and clients.
 //!
 //! It is driven only through the methods that the node calls, and in the same order.
 

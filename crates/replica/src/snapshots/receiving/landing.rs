@@ -1,7 +1,9 @@
-//! Where the pieces of a snapshot go, and how they become a durable state. All of it blocks.
+//! Stores the pieces of an incoming snapshot, and turns them into a durable state. All operations
+//! in this module block.
 //!
-//! The memory engine needs the file, and reads it back to check what the disk has. The disk engine
-//! takes the pieces at once: a file would need as much space again as the new state.
+//! The memory engine needs the snapshot file, and reads it back to verify the copy on disk. The
+//! disk engine loads the pieces directly, because a file would double the space that the new state
+//! needs.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};

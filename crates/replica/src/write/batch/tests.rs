@@ -1,4 +1,5 @@
-//! The order of batches: a returned batch keeps its place, and a late one is refused.
+//! Tests the ordering of batches: a batch that the leader returns keeps its position, and a batch
+//! that arrives late is rejected.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Placed reads see the state at their place, and change nothing for other members.
+//! Tests that a read between the writes of a batch sees the state at its position, and does not
+//! affect other members.
 
 use quorate_api::{Answer, OwnedCall, Reply, Transaction};
 use quorate_consensus::{Body, Committed, Index, NodeId, Term};
