@@ -93,7 +93,7 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
         "{text}"
     );
     let old = cluster.add(JoinMode::Join);
-    cluster.wait_for_log(old, "knows formats up to 4: run a newer version");
+    cluster.wait_for_log(old, "supports formats up to 4: run a newer version");
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);
     // One that is too new is told to wait for a version in between.
@@ -101,7 +101,7 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
     let new = cluster.plan(&["--join", &first]);
     knows(&mut cluster, new, "6-7");
     cluster.restart(new);
-    cluster.wait_for_log(new, "needs 6 at least");
+    cluster.wait_for_log(new, "at least format 6");
     cluster.kill(&[new]);
     knows(&mut cluster, 2, "1-5");
     cluster.restart(2);

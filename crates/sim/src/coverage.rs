@@ -42,7 +42,7 @@ const BRANCHES: &[&str] = &[
     "notified of this node's removal",
     "Lose in /data/log",
     "Stray in /data/log",
-    "TRYAGAIN nothing was changed: another node took",
+    "TRYAGAIN nothing was changed: leadership changed",
     "TRYAGAIN nothing was changed: the disk of",
     "UNKNOWN the command may or may not",
     "CLUSTERDOWN nothing was changed: no leader",

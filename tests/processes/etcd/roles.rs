@@ -195,7 +195,7 @@ fn no_role_is_given_while_a_member_would_drop_it_and_no_login_is_demanded_that_r
     cluster.wait_until_ready();
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
     etcdctl.done("user add root --no-password");
-    etcdctl.refused("user grant-role root root", "upgrade the others");
+    etcdctl.refused("user grant-role root root", "upgrade the other members");
     cluster.recipe_mut(0).variables.clear();
     restart(&mut cluster);
     crate::patience::until("the format has risen", crate::patience::LONG, || {

@@ -272,7 +272,7 @@ fn the_number_of_shards_matters_only_at_the_bootstrap() {
     let mut cluster = alone(&["--shards", "2"]);
     let program = quorate::Builder::new("p1").listen("127.0.0.1:0").join([cluster.addr(0)]);
     let error = program.start_blocking().unwrap_err().to_string();
-    assert!(error.contains("a node inside of a program can't run them"), "{error}");
+    assert!(error.contains("does not support embedded nodes"), "{error}");
     assert_eq!(cluster.status(0).unwrap().names(), ["n1"]);
 
     cluster.kill(&[0]);

@@ -159,7 +159,7 @@ fn every_node_says_that_a_link_is_slower_than_the_writes() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, 2 * MIB, |_, _| ());
         sim.start(2);
-        write_until(&mut sim, 3 * LINK, 40, |sim| all_say(sim, "KiB a second, but"));
+        write_until(&mut sim, 3 * LINK, 40, |sim| all_say(sim, "KiB per second, but"));
         recovers(&mut sim);
         assert_eq!(sim.status(2).snapshots_installed, 1, "{engine:?}");
     }

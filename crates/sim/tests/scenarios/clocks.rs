@@ -22,7 +22,7 @@ fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
         sim.run_for(Duration::from_secs(5));
         assert_eq!(sim.leader(), None, "seed {seed}");
         let why = sim.status(2).trouble.unwrap();
-        assert!(why.contains("asks for no votes") && why.contains("clock"), "{why}");
+        assert!(why.contains("does not start an election") && why.contains("clock"), "{why}");
         sim.start(3);
         sim.until("a leader", |sim| sim.leader().is_some());
         assert_ne!(sim.leader(), Some(1), "seed {seed}");
