@@ -72,7 +72,8 @@ impl Destination for Directory {
         let now = mount_point_of(path).map_err(within(path))?;
         if let Some(before) = before.filter(|before| *before != now && before.starts_with(&now)) {
             return Err(io::Error::other(format!(
-                "{} is no longer mounted: mount it, or restart the node to use the disk below",
+                "{} is no longer mounted; mount it again, or restart the node to write backups to \
+                 the underlying file system",
                 before.display()
             )));
         }

@@ -32,7 +32,7 @@ pub(crate) fn stored_bytes_max(bytes: u64) -> u64 {
 }
 
 fn not_authentic(part: &str) -> BackupError {
-    BackupError::Damage(format!("its {part} was changed or cut after it was encrypted"))
+    BackupError::Damage(format!("the file's {part} was modified or truncated after encryption"))
 }
 
 impl Keys {

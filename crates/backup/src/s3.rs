@@ -87,7 +87,9 @@ impl Bucket {
                 request.query.push((parameter, marker.to_owned()));
             }
         }
-        Err(io::Error::other(format!("{self}: the list has more than {PAGES_MAX} pages")))
+        Err(io::Error::other(format!(
+            "{self}: the S3 listing exceeds the limit of {PAGES_MAX} pages"
+        )))
     }
 
     fn copy(&self, file: &File, to: &str) -> io::Result<()> {
@@ -155,10 +157,12 @@ impl Destination for Bucket {
     /// S3 can't rename. The server copies the object, which appears only when it is complete.
     fn rename(&self, file: &File, to: &str) -> io::Result<()> {
         self.copy(file, to)?;
-        let head = Request::of_transfer("look at", Method::Head, self.key(to));
+        let head = Request::of_transfer("read the metadata of", Method::Head, self.key(to));
         if !has_size(&self.client.send(&head)?, file.bytes) {
             self.remove(to)?;
-            return Err(io::Error::other(format!("{self}: the copy {to} has another size")));
+            return Err(io::Error::other(format!(
+                "{self}: the size of the copied object {to} differs from the original"
+            )));
         }
         // The copy is good even if this fails. Retention tries again, and reports its failure.
         drop(self.remove(&file.name));

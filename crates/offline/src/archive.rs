@@ -60,7 +60,10 @@ impl Replay {
         let machine = Machine::of(restore.finish().map_err(told)?);
         let (machine, header) = (machine.map_err(|it| told(unusable(it)))?, unpacker.header());
         if machine.applied() != header.index {
-            return Err(BackupError::Damage("content and header disagree".to_owned()).into());
+            return Err(BackupError::Damage(
+                "the backup's content does not match its header".to_owned(),
+            )
+            .into());
         }
         let replay = Self { machine, header, unworked_bytes: 0 };
         replay.check_format().map(|()| replay)
@@ -119,7 +122,10 @@ impl Replay {
     pub fn fork(&mut self, root: ClusterId) -> Result<(), RestoreError> {
         let child = self.just_split().map(|plan| plan.child);
         let Some((child, entry)) = child.zip(self.machine.fork_entry(self.header.term)) else {
-            return Err(failed(format!("entry {} is no split", self.header.index)));
+            return Err(failed(format!(
+                "can't rebuild the new shard, because entry {} of its parent group is not a split",
+                self.header.index
+            )));
         };
         self.machine.replay(&entry).map_err(failed)?;
         let cluster = cluster_of_shard(root, child);

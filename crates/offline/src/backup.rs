@@ -109,8 +109,8 @@ pub enum RestoreError {
     Identity(#[from] IdentityError),
     /// There is a node in it.
     #[error(
-        "{0} belongs to a node already; a backup becomes a new cluster: give a new directory, or \
-         move this one away"
+        "{0} belongs to a node already. A restore creates a new cluster, so specify a new data \
+         directory, or move the existing directory away"
     )]
     Occupied(String),
     /// Writing failed. The same command can be given again.
@@ -143,7 +143,7 @@ pub(crate) fn sift(
             if keyspace.applied() != header.index.0
                 || keyspace.timestamp_ms() != header.timestamp_ms
             {
-                return Err(Stream::Malformed("content and header disagree"));
+                return Err(Stream::Malformed("the backup's content does not match its header"));
             }
             keys = keyspace.databases().iter().map(|row| row.keys).sum();
             let versioned = keyspace.versioned();
@@ -334,7 +334,10 @@ pub async fn restore_beyond(
     let end = if planted::is(Planted::JumpFromTarget) { Point::default() } else { end };
     let last = unpacker.contents().groups().fold(end.index, |last, (_, it)| last.max(it.index));
     if last >= INDEX_END - 2 * JUMP {
-        return Err(failed(format!("there are no revisions left after the index {last}")));
+        return Err(failed(format!(
+            "the log index {last} is too high to restore: the new cluster would run out of \
+             revision numbers"
+        )));
     }
     let first = Point { index: last + JUMP, at_ms: env.clock.wall_ms().max(end.at_ms) };
     let (identity, lock) =

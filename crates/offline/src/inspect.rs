@@ -22,10 +22,10 @@ use crate::stored::{self, Kept};
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// There is no node in it.
-    #[error("{0} holds no node")]
+    #[error("{0} is not the data directory of a node")]
     Nobody(String),
     /// A process works with it.
-    #[error("{0} is in use by a running node; stop that one, or ask it (`quorate status`)")]
+    #[error("{0} is in use by a running node; stop the node, or query it with `quorate status`")]
     InUse(String),
     /// It can't be read, or is damaged.
     #[error("{0}")]

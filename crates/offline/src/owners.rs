@@ -13,17 +13,19 @@ pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &Machine) -> Result<(
     let slots = catalog.slots().filter(|_| true);
     match catalog.ownership() {
         Some(owner) if shard == ShardId::ROOT => {
-            Err(format!("it is only shard {} of its cluster", owner.shard))
+            Err(format!("the data contains only shard {}, not a whole cluster", owner.shard))
         }
         None if shard == ShardId::ROOT && (slots.count() == 0) == (count > 0) => Ok(()),
         None if shard == ShardId::ROOT => {
             // The map gets the first shard a moment after the root has given its keys up.
             let own = catalog.shard_map().map_or(0, |map| map.count());
             let own = own.max((slots.count() == 0).into());
-            Err(format!("its map has {own} shards, and it has {count}"))
+            Err(format!(
+                "the root group's shard map lists {own} shards, but the data contains {count}"
+            ))
         }
         Some(owner) if owner.shard == shard && map.slots(shard) == Some(&slots) => Ok(()),
-        _ => Err(format!("shard {shard} does not have the slots that the map gives it")),
+        _ => Err(format!("the slots of shard {shard} do not match the shard map")),
     }
 }
 

@@ -57,7 +57,7 @@ pub enum RecoverError {
     #[error("{0} belongs to a node that is in no cluster: there is nothing to recover")]
     NoMember(String),
     /// What it holds can't be used.
-    #[error("{0}. Recover another survivor, or restore a backup")]
+    #[error("{0}. Recover another surviving node, or restore a backup")]
     Unusable(String),
     /// The device failed.
     #[error("{0}")]
@@ -246,7 +246,10 @@ fn finish(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
 
 fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), RecoverError> {
     if !env.disk.exists(&dir.join(FILE))? {
-        return Err(RecoverError::Unusable(format!("{} holds no node", dir.display())));
+        return Err(RecoverError::Unusable(format!(
+            "{} is not the data directory of a node",
+            dir.display()
+        )));
     }
     let bytes = read_file(&*env.disk, &dir.join(FILE))?;
     let found = Identity::of(bytes).map_err(unusable)?;
@@ -258,8 +261,8 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
     let unfinished = is_recovering(env, dir)?;
     let (identity, lock) = open_identity(env, dir)?;
     if identity.node.0 == 0 && identity.lost_node.0 != 0 {
-        let what = "this node has found damage in its own log, put it aside and waits for its \
-            peers: it has no state";
+        let what = "this node has no state to recover: it detected damage in its log, moved the \
+                    log aside, and was waiting for a new copy of the data from its peers";
         return Err(RecoverError::Unusable(what.to_owned()));
     }
     if identity.node.0 == 0 {
@@ -271,7 +274,10 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
     let mut load = |bytes, of| tell(Step::Load { bytes, of });
     let kept = stored::newest(&above, dir, identity.engine, &log, &mut load).map_err(unusable)?;
     let Some(Kept { mark, mut machine, .. }) = kept else {
-        return Err(RecoverError::Unusable(format!("{} holds no state", dir.display())));
+        return Err(RecoverError::Unusable(format!(
+            "{} contains no snapshot or stored engine state",
+            dir.display()
+        )));
     };
     let mut replayed = |entries, of| tell(Step::Replay { entries, of });
     let applied = (mark.index, mark.term);
@@ -399,9 +405,9 @@ impl StoredState {
         let (name, instance) = (self.identity.name.clone(), self.identity.instance);
         let own = (self.identity.node, &Member { name, instance, ..Member::default() });
         let node = self.machine.recover(own, index, note.encode(), taken_over, now_ms);
-        let node = node
-            .map_err(unusable)?
-            .ok_or_else(|| unusable("this node is no member by its own table"))?;
+        let node = node.map_err(unusable)?.ok_or_else(|| {
+            unusable("this node is not listed in the cluster membership that it has stored")
+        })?;
         Ok(SnapshotMark { index, term, configuration: Configuration::of_one(node) })
     }
 }

@@ -122,7 +122,8 @@ pub(crate) fn replay(
     let (purged, _) = log.purged(GROUP);
     if applied.0 < purged {
         return Err(format!(
-            "the log begins after entry {purged}, but the newest state ends at {}",
+            "log entries are missing: the log begins after entry {purged}, but the newest stored \
+             state ends at entry {}",
             applied.0
         ));
     }

@@ -26,8 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// For a member that the cluster counts as not alive.
 const SHORT_PATIENCE: Duration = Duration::from_millis(500);
 
-const OLDER: &str =
-    "the node at --addr is too old to tell settings; ask a newer one, or use CONFIG GET and SET";
+const OLDER: &str = "the node at --addr is too old to support this command; connect to a newer \
+                     node, or use CONFIG GET and CONFIG SET";
 
 /// The members, and the node through which they are asked.
 struct Members {
@@ -63,7 +63,7 @@ pub(crate) fn run(
             "an unreachable member adopts the change when it reconnects, unless it is embedded or \
              runs release 0.4.0 or older. Check with `quorate config`"
         }
-        Scope::Members => "repeat this command when that is fixed",
+        Scope::Members => "fix the errors shown for these members, and repeat the command",
     };
     match output {
         Output::Json => writeln!(out, "{:#}", answers.as_json())?,
@@ -98,7 +98,7 @@ impl Members {
             let names = Vec::from_iter(all.iter().map(|(id, _)| id.as_str())).join(", ");
             all.retain(|(id, _)| id == only.text);
             if all.is_empty() {
-                return Err(only.refused(&format!("the members are {names}")));
+                return Err(only.refused(&format!("no such member; the members are {names}")));
             }
         }
         let through = cluster.server(cluster.nodes.after(cluster.nodes.changes()));
@@ -114,7 +114,7 @@ impl Members {
             let (id, patience) = (id.clone(), *patience);
             Box::pin(async move {
                 let asking = self.through.exchange(&self.cluster.env, &line, body);
-                let late = |_| Err("it does not answer".to_owned());
+                let late = |_| Err("the member did not respond in time".to_owned());
                 let answer = tokio::time::timeout(patience, asking).await.unwrap_or_else(late);
                 (id, answer.map_err(Miss::Silent).and_then(settings_in))
             })
@@ -174,14 +174,15 @@ impl Members {
     ) -> Result<Answers, Failure> {
         let (Some(value), None) = (value, layers.get("node")) else {
             return Err(Failure::usage(format!(
-                "all members share {name}: give it a value with `quorate config set`, without \
-                 --node"
+                "{name} always has the same value on all members, so it can't be reset or set per \
+                 node. Use `quorate config set` with a value and without --node"
             )));
         };
         let body = json!({ "commands": [["CONFIG", "SET", live::in_config(name), value]] });
         let answer = self.cluster.ask("POST /v1/commands", &body, PATIENCE).await;
-        let answer =
-            answer.map_err(|why| Failure::other(format!("{name} may be changed: {why}")))?;
+        let answer = answer.map_err(|why| {
+            Failure::other(format!("it is unknown whether {name} was changed: {why}"))
+        })?;
         let replies = answer.success().map_err(Failure::other)?;
         if let Some(error) = replies.pointer("/replies/0/error").and_then(Value::as_str) {
             return Err(Failure::other(error));
@@ -189,8 +190,11 @@ impl Members {
         // Other members may not have applied it yet, but all will.
         let own = self.through.ask(&self.cluster.env, "GET /v1/settings", &Value::Null).await;
         let own = own.and_then(|it| serde_json::from_value(it).map_err(|it| it.to_string()));
-        let own: Settings =
-            own.map_err(|why| Failure::other(format!("{name} is changed; {why}")))?;
+        let own: Settings = own.map_err(|why| {
+            Failure::other(format!(
+                "{name} was changed, but reading the new value back failed: {why}"
+            ))
+        })?;
         let all = self.all.iter().map(|(id, _)| (id.clone(), Ok(own.clone())));
         let mut answers = Answers(all.collect());
         answers.retain(|setting| setting.name == name);

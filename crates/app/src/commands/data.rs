@@ -60,7 +60,7 @@ fn get_string(nodes: &mut Cluster, key: &[u8], out: &mut dyn Write) -> Result<bo
         Value::Bulk(value) => Ok(print(&value, out).map(|()| true)?),
         Value::Nil => Ok(false),
         Value::Error(why) if why.starts_with("WRONGTYPE") => Err(Failure::other(format!(
-            "{} is no string: `quorate shell` reads all types",
+            "the key {} does not hold a string; use `quorate shell` to read other data types",
             shown::plain(key)
         ))),
         other => Err(unexpected(&other).into()),
@@ -94,13 +94,15 @@ pub(crate) fn set(flags: Layer) -> Result<(), Failure> {
 
 fn standard_input() -> Result<Vec<u8>, Failure> {
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("give a VALUE, or redirect the input"));
+        return Err(Failure::usage("specify a VALUE, or provide the value on standard input"));
     }
     let mut value = Vec::new();
     let read = io::stdin().lock().take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value);
-    match read.map_err(|error| Failure::other(format!("can't read the input: {error}")))? {
+    match read.map_err(|error| Failure::other(format!("can't read standard input: {error}")))? {
         ..=VALUE_BYTES_MAX => Ok(value),
-        _ => Err(Failure::other(format!("a value has at most {VALUE_BYTES_MAX} bytes"))),
+        _ => Err(Failure::other(format!(
+            "the value exceeds the maximum size of {VALUE_BYTES_MAX} bytes"
+        ))),
     }
 }
 
@@ -116,7 +118,10 @@ pub(crate) fn del(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let count = if is_versioned(&layers)? {
         // In a script, that is what a variable without a value gives.
         if is_prefix && keys.iter().any(Vec::is_empty) {
-            return Err(Failure::usage("KEY is empty, and would delete all keys: give a prefix"));
+            return Err(Failure::usage(
+                "KEY is empty, so --prefix would delete all versioned keys; specify a non-empty \
+                 prefix",
+            ));
         }
         versioned::del(&mut nodes, &selected)?
     } else {

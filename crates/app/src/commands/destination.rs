@@ -11,8 +11,8 @@ use crate::settings::path;
 /// Standard input or output.
 pub(crate) const STANDARD: &str = "-";
 
-const LOCAL_ONLY: &str = "give a path on this machine, or - and a pipe to the program that sends \
-    it on. If this is meant as a relative path, begin it with ./";
+const LOCAL_ONLY: &str = "specify a path on this machine, or use - and pipe the output to an \
+                          upload program. If the value is a relative path, prefix it with ./";
 
 /// The argument FILE.
 pub(crate) fn name(layers: &Layers) -> Result<String, Failure> {
@@ -23,7 +23,7 @@ pub(crate) fn name(layers: &Layers) -> Result<String, Failure> {
             _ if path::looks_remote(text) => Err(LOCAL_ONLY.to_owned()),
             _ => path::resolve(text),
         },
-        "name a file, or - for the standard one",
+        "specify a file, or - for standard output",
     )
 }
 
@@ -41,14 +41,19 @@ pub(crate) fn write<T>(
 ) -> Result<Option<T>, Failure> {
     if name == STANDARD {
         if io::stdout().is_terminal() {
-            let why = format!("{what} is no text: give a file, or redirect the output");
+            let why = format!(
+                "{what} is binary data and can't be written to a terminal; specify a file, or \
+                 redirect the output"
+            );
             return Err(Failure::usage(why));
         }
         return fill(standard).map(|_| None);
     }
     let path = Path::new(name);
     if fs::exists(path).map_err(|error| within(path, &error))? {
-        return Err(Failure::other(format!("{name} is there already; {what} replaces nothing")));
+        return Err(Failure::other(format!(
+            "{name} already exists, and {what} never overwrites a file; choose another name"
+        )));
     }
     let made = Partial::create(path)?;
     let filled = fill(&mut &made.file)?;

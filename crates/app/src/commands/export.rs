@@ -74,7 +74,9 @@ fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection
     let refusal = |why: String| Err(Halt::Failed(why).within(&node.addr));
     match connection.call(&[&["REPLCONF"][..], &options].concat())? {
         Value::Error(why) if why.contains("unknown command") => {
-            return refusal("its version can't export: upgrade this node first".to_owned());
+            return refusal(
+                "this node's version does not support exports; upgrade the node first".to_owned(),
+            );
         }
         Value::Error(why) => return refusal(why),
         _ => connection.send(&encoded(&["SYNC"]))?,
@@ -99,7 +101,7 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
     let read = read(&mut passing, target);
     if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
         return Err(match halt {
-            Halt::Broken(why) => Halt::Failed(format!("{why}; the node's log may say why")),
+            Halt::Broken(why) => Halt::Failed(format!("{why}; check the node's log for the cause")),
             other => other,
         });
     }
@@ -108,7 +110,10 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
         return Err(Halt::Failed(why));
     }
     if passing.transfer.next_bytes()?.is_some() || contents.bytes != passing.bytes {
-        return Err(Halt::Failed("more has come after the end of the file".into()).within(&addr));
+        return Err(Halt::Failed(
+            "the node sent unexpected data after the end of the RDB file".into(),
+        )
+        .within(&addr));
     }
     passing.sink.flush().map_err(|error| unwritable(&error))?;
     contents.servers.reasons().iter().for_each(|why| say(&format!("warning: {why}")));

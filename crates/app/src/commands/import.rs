@@ -60,7 +60,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             (true, true) => Err(Failure::other("the keys can be imported, but the users can't")),
             (true, false) => Err(Failure::other(
                 "all keys were imported, but some users or roles were not. Do not repeat the \
-                 import: create what the warnings name with etcdctl",
+                 import; use etcdctl to create the users and roles listed in the warnings",
             )),
         };
     }
@@ -91,18 +91,21 @@ fn confirm(layers: &Layers) -> Result<(), Failure> {
 
 fn on_signals() -> Result<Stop, Failure> {
     let stop = stop::on_signals(false, None);
-    stop.map_err(|error| Failure::other(format!("can't listen for signals: {error}")))
+    stop.map_err(|error| Failure::other(format!("can't install signal handlers: {error}")))
 }
 
 fn options(layers: &Layers) -> Result<Options, Failure> {
     if let Some(given) = layers.get("missing").or(layers.get("cluster")) {
-        return Err(Failure::usage(format!("{} is for a backup, and SOURCE is none", given.place)));
+        return Err(Failure::usage(format!(
+            "{} applies only to an import from a Quorate backup, but SOURCE is not a backup",
+            given.place
+        )));
     }
     let cuts_over = layers.is_on("cut-over")?;
     let (follows, scans) = (cuts_over || layers.is_on("follow")?, layers.is_on("scan")?);
     let compared_max = layers.parse("compare", |text| match text {
         "all" => Ok(u64::MAX),
-        text => text.parse().map_err(|_| "it must be all, or a number".to_owned()),
+        text => text.parse().map_err(|_| "expected a number or `all`".to_owned()),
     })?;
     let text = |name| layers.get(name).map_or("", |given| given.text);
     let url = text("source").split_once("://").map(|(scheme, rest)| Url::parse(scheme, rest));
@@ -115,12 +118,13 @@ fn options(layers: &Layers) -> Result<Options, Failure> {
         users.as_ref().is_some_and(|it| it.are_alone || it.replaces || !it.skipped.is_empty());
     if is_etcd && (follows || scans || is_partial || picks_users) {
         return Err(Failure::usage(
-            "etcd is copied whole, at one revision: leave out --follow, --cut-over, --scan, \
-             --merge, and the flags that select keys or users",
+            "an import from etcd always copies all keys at a single revision; leave out --follow, \
+             --cut-over, --scan, --merge, and the flags that select keys or users",
         ));
     } else if url.is_none() && (follows || scans) {
         return Err(Failure::usage(
-            "--follow, --cut-over and --scan are for a running server: give redis://HOST:PORT",
+            "--follow, --cut-over and --scan require a running server; specify SOURCE as \
+             redis://HOST:PORT",
         ));
     }
     let has_keys = users.as_ref().is_none_or(|it| !it.are_alone);
@@ -165,7 +169,9 @@ fn mapping(layers: &Layers) -> Result<Mapping, Failure> {
 }
 
 fn databases(text: &str) -> Result<BTreeMap<u64, u64>, String> {
-    let forms = || "it must be a database of the source, as in 0, or FROM:TO, as in 0:3".to_owned();
+    let forms = || {
+        "expected a source database number, such as 0, or a mapping FROM:TO, such as 0:3".to_owned()
+    };
     let mut all = BTreeMap::new();
     for item in items(text) {
         let (from, to) = item.split_once(':').unwrap_or((item, item));
@@ -173,10 +179,15 @@ fn databases(text: &str) -> Result<BTreeMap<u64, u64>, String> {
         let (from, to) = (from?, to?);
         if to >= DATABASES.into() {
             let last = DATABASES - 1;
-            return Err(format!("the cluster has the databases 0 to {last}: write {from}:TO"));
+            return Err(format!(
+                "the cluster has only the databases 0 to {last}; map the source database to one \
+                 of them with {from}:TO"
+            ));
         } else if all.iter().any(|(known, its)| (*known == from) != (*its == to)) {
             return Err(
-                "each database of the source needs one of its own in the cluster".to_owned()
+                "each source database must map to exactly one target database, and no two can \
+                 share a target"
+                    .to_owned(),
             );
         }
         all.insert(from, to);
@@ -204,7 +215,10 @@ fn file(text: &str, has_users: bool) -> Result<PathBuf, Failure> {
     if text.contains(['@', '=']) && !path.exists() {
         return Err(Failure::usage(format!("SOURCE: there is no such file, and {FORMS}")));
     } else if is_of_users(&path) && !has_users {
-        return Err(Failure::usage("SOURCE has no keys: give --users to copy its users"));
+        return Err(Failure::usage(
+            "SOURCE is an ACL or configuration file, which has no keys; pass --users to import \
+             its users",
+        ));
     }
     Ok(path)
 }
@@ -213,12 +227,13 @@ fn file(text: &str, has_users: bool) -> Result<PathBuf, Failure> {
 fn notes(url: &Url, has_all_databases: bool) -> impl Iterator<Item = String> {
     let db = url.db.filter(|_| has_all_databases).map(|db| {
         let flag = if db < DATABASES.into() { db.to_string() } else { format!("{db}:0") };
-        format!("all databases are copied; --db {flag} copies only the one that SOURCE names")
+        format!("all databases are copied; --db {flag} copies only the database in the SOURCE URL")
     });
     let checks = (!url.checks.is_empty()).then(|| {
         format!(
-            "SOURCE's {} changes nothing: with rediss:// the certificate is always checked. For \
-             one of your own, give --source-tls-ca, and perhaps --source-tls-name",
+            "the option {} in SOURCE is ignored, because rediss:// always verifies the server's \
+             certificate. For a self-signed certificate or a private CA, pass --source-tls-ca, \
+             and --source-tls-name if the host name differs",
             url.checks.join(", ")
         )
     });
@@ -234,8 +249,9 @@ fn server(layers: &Layers, url: &Url) -> Result<Endpoint, Failure> {
         (None | Some("default"), None) => None,
         (Some(_), None) => {
             return Err(Failure::usage(
-                "SOURCE has a user: give its password, too, with --source-password-file. A \
-                 password without a user is written redis://:PASSWORD@HOST",
+                "SOURCE contains a user name but no password; provide the password with \
+                 --source-password-file. For a password without a user name, use \
+                 redis://:PASSWORD@HOST",
             ));
         }
         (user, Some(password)) => {
@@ -252,7 +268,11 @@ fn server(layers: &Layers, url: &Url) -> Result<Endpoint, Failure> {
     {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some(Pair::new(certificate, key)),
-        _ => return Err(Failure::usage("--source-tls-cert and --source-tls-key belong together")),
+        _ => {
+            return Err(Failure::usage(
+                "--source-tls-cert and --source-tls-key must be used together",
+            ));
+        }
     };
     let (ca, name) = (file("source-tls-ca", &url.ca)?, layers.get("source-tls-name"));
     if url.has_tls {

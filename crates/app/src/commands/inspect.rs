@@ -33,14 +33,18 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
     let layers = Layers::new(table, vec![flags, env, Layer::of_defaults(table)]);
     let words = [("table", false), ("json", true)];
     let json = layers.parse("output", |text| settings::choice(text, &words))?;
-    let dir = layers.require("data-dir", path::resolve, "name a node's directory")?;
+    let dir = layers.require(
+        "data-dir",
+        path::resolve,
+        "specify the data directory of a stopped node",
+    )?;
     let mut dir = PathBuf::from(dir);
     if let Some(shard) = layers.parse("shard", settings::shard)?.filter(|it| *it != ShardId::ROOT) {
         let has = look(|env| inspect::owner(env, &dir))?.map(|it| it.shards).unwrap_or_default();
         if !has.contains(&shard) {
             let others = if has.is_empty() { "no shards".to_owned() } else { named(&has) };
             return Err(Failure::other(format!(
-                "{} has {others}, and no shard {shard}",
+                "there is no shard {shard} in {}, which contains {others}",
                 dir.display()
             )));
         }
@@ -86,7 +90,7 @@ fn owner_line(owner: &Owner) -> String {
     match (owner.shards.as_slice(), owner.shard) {
         ([], 0) => line,
         ([], shard) => format!("shard {shard}: {line}"),
-        (shards, _) => format!("the root: {line}. --shard shows {}", named(shards)),
+        (shards, _) => format!("the root group: {line}. --shard shows {}", named(shards)),
     }
 }
 
@@ -162,16 +166,20 @@ pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         match view.vote {
             0 => format!("term {}, has not voted", view.term),
             own if own == view.owner.node => format!("term {}, has voted for itself", view.term),
-            other => format!("term {}, has voted for number {other}", view.term),
+            other => format!("term {}, has voted for node number {other}", view.term),
         },
         format!("{} segments, {}", view.segments, size::rounded(view.bytes)),
     ];
     for (file, offset, reason) in &view.cuts {
-        lines.push(format!("a start would cut {} at byte {offset}: {reason}", file.display()));
+        lines.push(format!(
+            "at its next start, the node would truncate {} at byte {offset}: {reason}",
+            file.display()
+        ));
     }
     if let Some(index) = view.in_doubt {
         lines.push(format!(
-            "a power failure may have cut the log, which may have reached entry {index}"
+            "a power failure may have truncated the log, which may have contained entries up to \
+             {index}"
         ));
     }
     let row = |(index, term, kind, data): &(u64, u64, &str, String)| {
@@ -252,7 +260,7 @@ pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let mut lines = vec![
         owner_line(&view.owner),
         format!(
-            "engine {}: its state at entry {}, and the log after that",
+            "engine {}: loaded the stored state at entry {}, then replayed the log",
             view.engine, view.snapshot
         ),
         format!("applied to entry {}, digest {:016x}", view.applied, view.digest),

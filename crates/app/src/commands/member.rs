@@ -121,7 +121,9 @@ async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, F
     let unknown = || Failure::other(format!("no member has the name or address {member:?}"));
     let addr = find(&view, member).ok_or_else(unknown)?["peer_addr"].as_str();
     addr.filter(|addr| !addr.is_empty()).map(str::to_owned).ok_or_else(|| {
-        Failure::other(format!("the address of {member} is not known; give that of the new node"))
+        Failure::other(format!(
+            "the address of {member} is not known; specify the address of the replacement node"
+        ))
     })
 }
 
@@ -130,7 +132,9 @@ async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, F
 fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> {
     let word =
         |name: &str| layers.get(name).map_or_else(String::new, |given| given.text.to_owned());
-    let addr = |name: &str| layers.require(name, settings::other_node, "say where the new node is");
+    let addr = |name: &str| {
+        layers.require(name, settings::other_node, "specify the address of the new node")
+    };
     let force = || layers.is_on("force").map(|on| if on { "?force=true" } else { "" });
     let waits = !layers.is_on("no-wait").unwrap_or_default();
     let with_id = |mut body: Value| {
@@ -246,7 +250,9 @@ fn voters_left(view: &Value, member: &str) -> Option<String> {
         2 => "One voter is left",
         _ => return None,
     };
-    Some(format!("{left}: the cluster survives no failure until it has three again."))
+    Some(format!(
+        "{left}: the cluster can't tolerate the failure of a voter until it has three again."
+    ))
 }
 
 /// True if the policy has a member to which it can give a vote.
@@ -275,7 +281,7 @@ pub(super) async fn view(
     let visit = async |addr: &str| {
         let server = Server { addr: addr.to_owned(), login: server.login.clone() };
         let asked = server.ask(env, line, &Value::Null);
-        let late = |_| Err("no answer in time".to_owned());
+        let late = |_| Err("the request timed out".to_owned());
         tokio::time::timeout(ANSWERED, asked).await.unwrap_or_else(late).into()
     };
     let Ok(view) = nodes.on_any(visit).await else { return Value::Null };
@@ -347,9 +353,9 @@ async fn wait(
         }
         if env.clock.now().since(moved_at) > STALLED {
             return Err(Failure::Other(format!(
-                "{name} has made no progress for {}. The change is still ordered: it takes effect \
-                 when {name} can be reached and has caught up. Look at `quorate member list` and \
-                 at the node's log",
+                "{name} has made no progress for {}. The membership change is still pending, and \
+                 takes effect when {name} is reachable and has caught up. Check `quorate member \
+                 list` and the node's log",
                 duration::rounded(STALLED)
             )));
         }
@@ -380,7 +386,12 @@ fn as_known_to(node: &Value, trouble: &str) -> (Value, Option<String>) {
         "trouble": trouble,
     });
     let by = text(&node["id"]);
-    (view, Some(format!("{trouble} The members are shown as {by} knows them")))
+    (
+        view,
+        Some(format!(
+            "{trouble} The member list shows the local view of {by}, which may be outdated"
+        )),
+    )
 }
 
 async fn list(
@@ -498,9 +509,10 @@ fn remedies(view: &Value) -> Vec<String> {
         let gone: Vec<_> = gone.map(|it| text(&it["id"])).collect();
         // Without a majority, the advice below can't be followed.
         return vec![format!(
-            "{} can't be reached, so that no majority of the {voters} voters decides anything. \
-             Bring them back; if they are gone for good, stop a survivor and see what it has: \
-             `quorate recover --data-dir DIR --dry-run`",
+            "{} can't be reached, so the cluster has no majority of its {voters} voters and can't \
+             commit writes. Restart or reconnect the unreachable voters. If they are permanently \
+             lost, stop a surviving node and preview a recovery from its data: `quorate recover \
+             --data-dir DIR --dry-run`",
             gone.join(", ")
         )];
     }
@@ -509,24 +521,33 @@ fn remedies(view: &Value) -> Vec<String> {
         let ids = silent.filter(|it| it["voter"] == is_voter).map(|it| text(&it["id"]));
         let ids = Vec::from_iter(ids);
         let Some(id) = ids.first() else { continue };
-        let gone = format!("{} can't be reached. If {id} is gone for good", ids.join(", "));
+        let gone = format!("{} can't be reached. If {id} is permanently lost", ids.join(", "));
         advice.push(if is_voter && has_spare(view) {
-            format!("{gone}, a spare takes its vote in the time that the policy gives")
+            format!(
+                "{gone}, a spare automatically replaces it as a voter after the member policy's \
+                 timeout"
+            )
         } else if is_voter && policy::of(view).is_some() {
-            format!("{gone}, start a new node with --join: the policy gives it the vote")
+            format!(
+                "{gone}, start a new node with --join; the member policy makes the new node a \
+                 voter"
+            )
         } else if is_voter {
             format!(
                 "{gone}, start a new node (`quorate serve --id NAME --listen HOST:PORT --data-dir \
-                 DIR`, with the settings of the others), and run `quorate member replace {id} \
-                 HOST:PORT`. If it has only lost its disk, start it as before, and leave HOST:PORT \
-                 out"
+                 DIR`, with the same settings as the other nodes), and run `quorate member \
+                 replace {id} HOST:PORT`. If {id} has only lost its disk, restart it with its \
+                 previous settings, and omit HOST:PORT from the replace command"
             )
         } else {
-            format!("{gone}: `quorate member remove {id}`")
+            format!("{gone}, run `quorate member remove {id}`")
         });
     }
     if voters > 2 && alive == voters / 2 + 1 {
-        advice.push("One more voter lost, and nothing is answered any more.".to_owned());
+        advice.push(
+            "If one more voter fails, the cluster loses its majority and stops serving requests."
+                .to_owned(),
+        );
     }
     advice.extend(policy::unmet(view));
     advice
@@ -603,7 +624,7 @@ mod tests {
         let said = remedies(&view).join("\n");
         assert!(said.starts_with("n3 can't be reached"), "{said}");
         assert!(said.contains("`quorate member replace n3 HOST:PORT`"), "{said}");
-        assert!(said.contains("One more voter lost"), "{said}");
+        assert!(said.contains("If one more voter fails"), "{said}");
         view["members"][2]["silent_ms"] = 0.into();
         view["members"][2]["alive"] = true.into();
         assert_eq!(remedies(&view), Vec::<String>::new());

@@ -36,12 +36,17 @@ struct Order {
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(RECOVER, |name| std::env::var_os(name))?;
     let layers = Layers::new(RECOVER, vec![flags, env, Layer::of_defaults(RECOVER)]);
-    let dir = layers.require("data-dir", path::resolve, "say where the survivor's data is")?;
+    let dir = layers.require(
+        "data-dir",
+        path::resolve,
+        "specify the data directory of the surviving node",
+    )?;
     let output = output::chosen(&layers)?;
     let confirmation = Confirmation::of(&layers)?;
     if confirmation == Confirmation::Unattended {
         return Err(Failure::usage(
-            "say --dry-run to see what there is and what would be lost, then --yes to do it",
+            "a recovery requires confirmation: pass --dry-run to see which data would be kept and \
+             lost, then --yes to recover",
         ));
     }
     let mut options = Options::default();
@@ -51,8 +56,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let shard = layers.parse("shard", settings::shard)?.map(|shard| shard.0);
     if shard.is_some_and(|shard| shard == 0 || options != Options::default()) {
         return Err(Failure::usage(
-            "--shard recovers one shard of a cluster that goes on: it takes neither the root, nor \
-             --take-over or --engine",
+            "--shard recovers a single shard while the rest of the cluster keeps running. It \
+             cannot select the root group (0), or be combined with --take-over or --engine",
         ));
     }
     let order = Order { confirmation, options, shard };
@@ -112,8 +117,9 @@ async fn carry_out(
     }
     if takes_over && made.is_some_and(|made| made.stops.is_empty()) {
         return Err(Failure::other(
-            "the recovery that was interrupted was no take-over, and is finished as it was begun: \
-             the new cluster does not stop the old one. Keep the old members from starting",
+            "--take-over had no effect, because this command completed an interrupted recovery \
+             that was started without that flag. The new cluster will not stop the old cluster, \
+             so make sure that the old members never start again",
         ));
     }
     Ok(())
@@ -140,7 +146,7 @@ fn review(
         return confirmation.ask(&summary);
     }
     if confirmation == Confirmation::DryRun {
-        summary.extend(obstacle.take().map(|it| format!("Not yet: {it}")));
+        summary.extend(obstacle.take().map(|it| format!("Recovery is not possible yet: {it}")));
     }
     if output == Output::Table {
         summary.iter().try_for_each(|line| writeln!(out, "{line}"))?;
@@ -189,18 +195,19 @@ fn lines_with_shards(it: &Survivor, now_ms: u64) -> Vec<String> {
     lines.extend(table::lines(&headings, &Vec::from_iter(groups().map(row))));
     let said = [
         "",
-        "Kept: all entries up to the last, also those of which it does not know whether they were \
-         acknowledged.",
-        "Lost: whatever other members have acknowledged beyond those.",
-        "A survivor with a higher term, or with a higher entry of the same term, has more. Recover \
-         the one that has the most of the root. If another has more of a shard, first put a copy \
-         of its shards/NUMBER in the place of this one's.",
+        "Kept: all entries in these logs, including entries that are not known to be committed.",
+        "Lost: any writes that other members acknowledged after the last entries shown above.",
+        "Compare the surviving nodes: the most recent log has the highest term and, within that \
+         term, the highest last entry. Recover the node with the most recent log of the root \
+         group. If another node has a more recent log of a shard, first replace the directory \
+         shards/NUMBER with a copy from that other node.",
     ];
     lines.extend(said.map(str::to_owned));
     lines.extend(groups().filter(|(group, _)| group.in_doubt).map(|(_, shard)| {
         let name = shard.name();
         format!(
-            "The end of the log of {name} is damaged: it has acknowledged more than it still has."
+            "The end of the log of {name} is damaged, so entries that this node acknowledged may \
+             be missing."
         )
     }));
     lines
@@ -218,29 +225,34 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     let unsure = it.last.saturating_sub(it.commit);
     if unsure > 0 {
         lines.push(format!(
-            "Kept: {unsure} {} after entry {} of which it does not know whether {} acknowledged.",
+            "Kept: {unsure} {} after entry {}, although this node does not know whether {} \
+             committed.",
             if unsure == 1 { "entry" } else { "entries" },
             it.commit,
             if unsure == 1 { "it was" } else { "they were" },
         ));
     }
     lines.push(format!(
-        "Lost: whatever other members have acknowledged beyond entry {} of term {}.",
+        "Lost: any writes that other members acknowledged beyond entry {} of term {}.",
         it.last, it.term
     ));
     lines.push(
-        "A survivor with a higher term, or with a higher entry of the same term, has more: \
-        recover that one."
+        "If another surviving node has a higher term, or a higher last entry in the same term, \
+         its log is more recent: recover that node instead."
             .to_owned(),
     );
     if it.in_doubt {
         lines.push(
-            "The end of this log is damaged: it has acknowledged more than it still has."
+            "The end of the log is damaged, so entries that this node acknowledged may be missing."
                 .to_owned(),
         );
     }
     if it.unfinished {
-        lines.push("A recovery of this directory was interrupted: --yes finishes it.".to_owned());
+        lines.push(
+            "A recovery of this directory was interrupted. Run the command with --yes to complete \
+             it."
+            .to_owned(),
+        );
     }
     lines
 }
@@ -249,12 +261,13 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
 fn rival(it: &Survivor, takes_over: bool) -> Option<String> {
     match &it.taken_over_by {
         Some(by) => Some(format!(
-            "Its cluster was taken over by cluster {by}, which has the later writes. No recovery \
-             of this directory stops that one."
+            "This node's cluster was taken over by cluster {by}, which has the later writes. \
+             Recovering this directory does not stop cluster {by}."
         )),
         None if takes_over && it.others.is_empty() => Some(
-            "There is no other member to stop. If a plain recovery has made this cluster, the one \
-             before it is not stopped: keep its members from starting."
+            "This cluster has no other members for --take-over to stop. If it was created by a \
+             recovery without --take-over, the original cluster is not stopped: make sure that \
+             the original members never start again."
                 .to_owned(),
         ),
         None => None,
@@ -264,23 +277,29 @@ fn rival(it: &Survivor, takes_over: bool) -> Option<String> {
 fn after(made: Option<&NewCluster>, takes_over: bool) -> Vec<String> {
     let Some(made) = made else {
         let more =
-            if takes_over { ", and the old cluster will then be stopped for good" } else { "" };
-        return vec![String::new(), format!("Nothing was changed. --yes does it{more}.")];
+            if takes_over { "; the old cluster will then be stopped permanently" } else { "" };
+        return vec![
+            String::new(),
+            format!("Nothing was changed. Pass --yes instead of --dry-run to recover{more}."),
+        ];
     };
     let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
     let below = if made.shards == 0 { "" } else { ", and likewise in the directory of each shard" };
     let mut lines = vec![
         String::new(),
-        format!("Recovered: cluster {} of one member, which goes on from entry \
-            {}.", made.cluster, made.index),
+        format!(
+            "Recovered: cluster {} of one member, which continues from entry {}.",
+            made.cluster, made.index
+        ),
         format!("The old state is kept in {}{below}.", kept.join(" and ")),
         "Start this node as before. Empty the data directories of all other members and start them \
          with --join.".to_owned(),
     ];
     if !made.stops.is_empty() {
         lines.push(format!(
-            "The new cluster keeps calling {}, and stops the old members there. Until it reaches \
-             one, the old cluster may serve, too: send all clients here.",
+            "The new cluster keeps trying to connect to {} to stop the old members. Until it \
+             reaches one of them, the old cluster may still serve requests, so direct all clients \
+             to the new cluster.",
             made.stops.join(", ")
         ));
     }
@@ -291,10 +310,13 @@ fn after_shard((shard, made): (u16, &NewCluster)) -> Vec<String> {
     let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
     vec![
         String::new(),
-        format!("Recovered: shard {shard} has one member, and goes on from entry {}.", made.index),
-        format!("Its old state is kept in {}.", kept.join(" and ")),
-        "Start this node as before; the shard then gets its other members. Never start a removed \
-         machine with its old data directory."
+        format!(
+            "Recovered: shard {shard} has one member, and continues from entry {}.",
+            made.index
+        ),
+        format!("The shard's old state is kept in {}.", kept.join(" and ")),
+        "Start this node as before; the cluster then adds the shard's other replicas \
+         automatically. Never start a removed node with its old data directory."
             .to_owned(),
     ]
 }
@@ -346,7 +368,7 @@ mod tests {
             "last entry     95 of term 4",
             "last write     1970-01-01 00:16:40 UTC, 5 min ago",
             "Kept: 5 entries after entry 90",
-            "Lost: whatever other members have acknowledged beyond entry 95 of term 4",
+            "Lost: any writes that other members acknowledged beyond entry 95 of term 4",
         ] {
             assert!(text.contains(words), "{words}: {text}");
         }

@@ -23,7 +23,7 @@ pub(crate) fn completions(flags: Layer, out: &mut dyn Write) -> Result<(), Failu
         format!("it must be {}", names.join(" or "))
     };
     let parse = |text: &str| text.parse::<Shell>().map_err(|_| known());
-    let shell = layers.require("shell", parse, "name a shell")?;
+    let shell = layers.require("shell", parse, "specify a shell")?;
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut cli::tree(Use::Complete), "quorate", &mut text);
     Ok(out.write_all(&text)?)
@@ -35,7 +35,7 @@ pub(crate) fn completions(flags: Layer, out: &mut dyn Write) -> Result<(), Failu
 /// A page can't be written.
 pub(crate) fn man(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = Layers::new(MAN, vec![flags]);
-    let dir = layers.require("dir", path::resolve, "say where the pages go")?;
+    let dir = layers.require("dir", path::resolve, "specify a directory for the man pages")?;
     if dir == "-" {
         return Ok(clap_mangen::Man::new(cli::tree(Use::Read)).render(out)?);
     }

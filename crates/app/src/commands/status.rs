@@ -163,7 +163,7 @@ impl View {
         // Older versions have no alarms.
         if !best.read_only.is_empty() && !alarms.iter().any(|it| it.kind.starts_with("disk-")) {
             lines.push(String::new());
-            lines.push(format!("{} takes no writes at the moment: {}", best.id, best.read_only));
+            lines.push(format!("{} is currently rejecting writes: {}", best.id, best.read_only));
         }
         if let Some((apart, remedy)) = best.timestamps_apart() {
             lines.extend([String::new(), format!("{apart}. {remedy}")]);
@@ -263,11 +263,11 @@ impl View {
         } else if asked.node == 0 {
             Some(format!("{id} is in no cluster yet; it is waiting: {}", asked.waits_for))
         } else if !asked.trouble.is_empty() {
-            Some(format!("{id} does not serve: {}", asked.trouble))
+            Some(format!("{id} is not serving requests: {}", asked.trouble))
         } else if asked.leader == 0 {
             Some(format!(
-                "{id} knows of no leader: an election is under way, or it can't reach a majority \
-                 of the voters"
+                "{id} knows of no leader: an election is in progress, or the node can't reach a \
+                 majority of the voters"
             ))
         } else if asked.members.iter().any(|member| member.leader && !member.alive) {
             // A learner never asks for votes, so it never forgets its leader.

@@ -16,5 +16,5 @@ fn text<'a>(value: &'a Value, name: &str) -> Result<&'a str, String> {
     value
         .get(name)
         .and_then(Value::as_str)
-        .ok_or_else(|| format!("the node's answer has no {name}"))
+        .ok_or_else(|| format!("the node's response is missing the field {name}"))
 }

@@ -127,13 +127,13 @@ fn show(
                 write!(out, "{CLEAR}")?;
             }
             let lines =
-                look.map_or_else(|text| vec![format!("nobody answers: {text}")], Look::lines);
+                look.map_or_else(|text| vec![format!("no node responds: {text}")], Look::lines);
             for line in lines {
                 writeln!(out, "{}", advice.completed(&line))?;
             }
             if std::io::stdout().is_terminal() {
                 writeln!(out, "\n{}\n{}", writes.line("writes/s"), reads.line("reads/s"))?;
-                writeln!(out, "\nCtrl-C ends this.")?;
+                writeln!(out, "\nPress Ctrl-C to exit.")?;
             }
         }
     }

@@ -119,7 +119,9 @@ impl<'a> Entries<'a> {
 
     /// The error for the entry that was read last, if it can't be understood.
     pub fn unknown(&self, index: u64, error: impl std::fmt::Display) -> ArchiveError {
-        let why = format!("entry {index} is of a later version: {error}");
+        let why = format!(
+            "can't decode entry {index}, which requires a newer version of Quorate: {error}"
+        );
         match &self.open {
             Some((_, file)) => ArchiveError::of(self.destination, file, why),
             None => ArchiveError::Failed(why),

@@ -36,7 +36,7 @@ impl ArchiveError {
         let group = shard.name();
         match self {
             Self::File { name, why } if name.ends_with(super::name::SUFFIX) => {
-                Self::File { name, why: format!("{why} (it is a file of {group})") }
+                Self::File { name, why: format!("{why} (the file belongs to {group})") }
             }
             Self::Unreachable(why) => Self::Unreachable(format!("{group}: {why}")),
             error => error,
@@ -62,10 +62,18 @@ impl ArchiveError {
         error: RestoreError,
     ) -> Self {
         let why = match error {
-            RestoreError::Backup(BackupError::Io(error)) => format!("it can't be read: {error}"),
-            RestoreError::Backup(BackupError::Foreign) => "it is no file of an archive".to_owned(),
-            RestoreError::Backup(BackupError::Damage(what)) => format!("it is damaged: {what}"),
-            RestoreError::Backup(BackupError::Short) => "it is damaged: it ends early".to_owned(),
+            RestoreError::Backup(BackupError::Io(error)) => {
+                format!("the file can't be read: {error}")
+            }
+            RestoreError::Backup(BackupError::Foreign) => {
+                "this is not a log archive file".to_owned()
+            }
+            RestoreError::Backup(BackupError::Damage(what)) => {
+                format!("the file is damaged: {what}")
+            }
+            RestoreError::Backup(BackupError::Short) => {
+                "the file is damaged: it ends early".to_owned()
+            }
             error => return Self::of_backup(destination, file, error),
         };
         Self::of(destination, file, why)

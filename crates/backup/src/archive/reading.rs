@@ -35,7 +35,8 @@ pub(super) fn open_entries(
     let found = Run { cluster: header.cluster.to_string(), first, end: point_of(&header) };
     if found != *run {
         let why = format!(
-            "it is not what its name says: it has the entries {first} to {} of cluster {}",
+            "the file's content does not match its name: it has the entries {first} to {} of \
+             cluster {}",
             found.end.index, found.cluster
         );
         return Err(ArchiveError::of(destination, file, why));
@@ -76,8 +77,8 @@ pub(super) fn replay_file(
         replay.apply(entry).map_err(|error| ArchiveError::of_entries(destination, file, error))
     })?;
     if digest != replay.keyspace().digest() {
-        let why = "its entries lead to another digest than its cluster had. Does a copy of that \
-                   cluster use the same place?";
+        let why = "replaying this file produced a digest that does not match the recorded digest. \
+                   Check whether a copy of the cluster writes to the same backup location";
         return Err(ArchiveError::of(destination, file, why));
     }
     look(replay, None)
@@ -108,7 +109,8 @@ pub(super) fn point_of_backup(
         let with =
             if shards == name.shards { String::new() } else { format!(", with {shards} shards") };
         let why = format!(
-            "it is not what its name says: it has entry {index} of cluster {cluster}{with}"
+            "the file's content does not match its name: it is a backup at entry {index} of \
+             cluster {cluster}{with}"
         );
         ArchiveError::of(destination, file, why)
     })

@@ -107,7 +107,8 @@ pub fn state_at(
                 search.way_from(start)
             }
             (None, None) if aim.needs(shard, groups.len()) || shard.0 < forks.highest() => {
-                let why = "the archive of its parent does not reach the split before the target";
+                let why = "this shard was created by a split, but the archive of its parent group \
+                           does not reach that split before the restore target";
                 Err(ArchiveError::Unreachable(why.to_owned()))
             }
             (None, None) => break,
@@ -116,7 +117,8 @@ pub fn state_at(
         all.push(built.map_err(|error| with_times(error.in_group(group)))?);
     }
     let root = all.remove(0);
-    let cause = "the target is in the middle of a split, whose shards do not fit together there";
+    let cause = "the restore target is in the middle of a shard split, when not every slot has \
+                 exactly one owner";
     BuiltCluster::new(root, all)
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
 }
@@ -145,7 +147,11 @@ fn with_nearest_times(
 ) -> ArchiveError {
     let spans = match common_spans(destination, groups) {
         Ok(spans) => spans,
-        Err(error) => return ArchiveError::Unreachable(format!("{cause}. Besides, {error}")),
+        Err(error) => {
+            return ArchiveError::Unreachable(format!(
+                "{cause}. Finding the nearest restorable target also failed: {error}"
+            ));
+        }
     };
     let all = spans.iter().flat_map(|span| [span.from.at_ms, span.to.at_ms]);
     let (later, earlier): (Vec<_>, Vec<_>) = all.partition(|it| *it > at_ms);
@@ -187,8 +193,9 @@ fn build(
         }
         if is_there && taken.is_none() {
             taken = Some((header, replay.keyspace().digest(), replay.slots()));
-            take(replay)
-                .map_err(|it| ArchiveError::Failed(format!("can't store the state: {it}")))?;
+            take(replay).map_err(|it| {
+                ArchiveError::Failed(format!("can't store the replayed state: {it}"))
+            })?;
         }
         Ok(())
     };
@@ -242,8 +249,8 @@ impl<'a> Search<'a> {
         });
         let Some((_, File { name: earlier, .. })) = earlier else { return error };
         let why = format!(
-            "{why}. The archive leads to the same state from {earlier}: to use that one, move \
-             this file out of the place, and repeat the command"
+            "{why}. The archive can rebuild the same state from {earlier}. To use that earlier \
+             backup, move the unusable backup out of the backup location, and repeat the command"
         );
         ArchiveError::File { name: name.clone(), why }
     }
@@ -251,9 +258,9 @@ impl<'a> Search<'a> {
     fn way(&self) -> Result<(Start, Way), ArchiveError> {
         let destination = self.destination;
         let Some((backup, from)) = self.backup()? else {
-            return Err(
-                self.unreachable(&format!("{destination} has no backup that is early enough"))
-            );
+            return Err(self.unreachable(&format!(
+                "{destination} has no backup from before the restore target"
+            )));
         };
         self.way_from(Start::in_backup(backup, self.group.shard, from))
     }
@@ -275,28 +282,31 @@ impl<'a> Search<'a> {
         let lost_end = (way.end.index < group.end.index).then(|| group.end.index.saturating_add(1));
         Err(self.unreachable(&match way.resumes_at.or(lost_end) {
             Some(next) if way.resumes_at.is_none() => format!(
-                "{destination} lacks the file after {last}, with the entries {} to {}: they were \
-                 never archived, or the file was removed. If the cluster still runs, ask `quorate \
-                 doctor`. To restore the latest archived state without them, move {} away",
+                "{destination} is missing the archive file after {last}, with the entries {} to \
+                 {}: they were never archived, or the file was removed. If the cluster is still \
+                 running, run `quorate doctor`. To restore the latest archived state without \
+                 these entries, move {} out of the backup location",
                 way.end.index + 1,
                 next - 1,
                 ends::name(root)
             ),
             Some(next) => format!(
-                "{destination} lacks the file after {last}, with the entries {} to {}",
+                "{destination} is missing the archive file after {last}, with the entries {} to {}",
                 way.end.index + 1,
                 next - 1
             ),
             None if group.is_sharded => format!(
-                "its archive in {destination} ends with {last}, and {} does not show that it had \
-                 no later write before the target. That file follows the writes within \
-                 archive-every while the cluster runs",
+                "this group's archive in {destination} ends with {last}, and {} does not show \
+                 that the group was idle from then until the restore target, so writes may be \
+                 missing. A running cluster updates the .ends file within the archive-every \
+                 interval after it archives a write",
                 ends::name(root)
             ),
             None => format!(
                 "the archive in {destination} ends with {last}, before the target. An idle \
-                 cluster adds no files: if nothing was written in between, the nearest target has \
-                 the same data. Newer writes arrive within archive-every while the cluster runs"
+                 cluster adds no files, so if nothing was written in between, the nearest \
+                 possible target has the same data. A running cluster archives new writes within \
+                 the archive-every interval"
             ),
         }))
     }
@@ -309,7 +319,11 @@ impl<'a> Search<'a> {
         }
         let spans = match spans(self.destination, &self.group.cluster) {
             Ok(spans) => spans,
-            Err(error) => return ArchiveError::Unreachable(format!("{cause}. Besides, {error}")),
+            Err(error) => {
+                return ArchiveError::Unreachable(format!(
+                    "{cause}. Finding the nearest restorable target also failed: {error}"
+                ));
+            }
         };
         let is_alone = |it: &Point| {
             !spans.iter().any(|span| (span.from.index..=span.to.index).contains(&it.index))

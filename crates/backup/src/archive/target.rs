@@ -56,13 +56,16 @@ impl Target {
         let at_ms = match (self, groups.len()) {
             (Self::Before(index), 2..) => {
                 return Err(ArchiveError::Failed(format!(
-                    "the cluster has shards, and each has an entry {index} of its own: name the \
-                     entry as `backup log` shows it, such as 1:{index} for that of shard 1, or \
-                     0:{index} for one from before the first split"
+                    "the index {index} is ambiguous, because each shard has its own log. Specify \
+                     SHARD:INDEX as `backup log` prints it, such as 1:{index} for shard 1, or \
+                     0:{index} for an entry from before the first split"
                 )));
             }
             (Self::BeforeIn(_, index), ..2) => {
-                let why = format!("the cluster has no shards: name the entry only as {index}");
+                let why = format!(
+                    "the cluster has no shards; specify the entry as {index}, without a shard \
+                     number"
+                );
                 return Err(ArchiveError::Failed(why));
             }
             (Self::BeforeIn(shard, index), _) => {
@@ -148,8 +151,8 @@ fn around(
             Some(Found::Missing(_)) => {}
             Some(Found::Entry(..)) | None => {
                 return Err(ArchiveError::Unreachable(format!(
-                    "{destination} has no entry {index} of {} with writes: take one that `backup \
-                     log` shows, or a time",
+                    "{destination} has no entry {index} of {} that contains writes; specify an \
+                     entry that `backup log` prints, or a time with --until",
                     shard.name()
                 )));
             }
@@ -163,8 +166,9 @@ fn around(
         let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
         if kind == Some(Divided::Flush) && part.is_none() {
             let warning = format!(
-                "shard {its} has no flush within {} s of this one, and stops at this \
-                 one's time. If `backup log` shows an earlier flush of it, that is not undone",
+                "shard {its} has no flush within {} s of the selected FLUSHALL or FLUSHDB, so the \
+                 shard is restored to the time of the selected entry. If `backup log` shows an \
+                 earlier flush in this shard, that flush is not undone",
                 FLUSH_APART_MS / 1000
             );
             warnings.push((its, warning));

@@ -17,8 +17,8 @@ pub fn parse_time(text: &str) -> Result<u64, String> {
     let text = text.trim().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
     let at_ms = text.parse::<Timestamp>().ok().and_then(|at| at.as_millisecond().try_into().ok());
     at_ms.ok_or_else(|| {
-        "it must be a date and a time with its zone, such as 2026-12-30T14:02:07Z, \
-         '2026-12-30 14:02:07.311 UTC' or 2026-12-30T15:02+01:00"
+        "expected a date and time with a time zone, such as 2026-12-30T14:02:07Z, '2026-12-30 \
+         14:02:07.311 UTC' or 2026-12-30T15:02+01:00"
             .to_owned()
     })
 }

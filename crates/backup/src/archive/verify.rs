@@ -18,8 +18,9 @@ use crate::{Destination, File, Name};
 
 /// The names of so many files are kept at a time.
 const FILES_MAX: usize = 50_000;
-const ANOTHER_DIGEST: &str = "it has another digest than the entries before it lead to. Does a \
-                              copy of its cluster use the same place?";
+const ANOTHER_DIGEST: &str = "this backup's digest does not match the digest produced by \
+                              replaying the log archive. Check whether a copy of the cluster \
+                              writes to the same backup location";
 
 /// The result of replaying one group's archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,10 +95,15 @@ fn verify_group(
         (Some(fork), ..) => fork.state,
         (None, Some(first), _) => point_of_backup(destination, first)?,
         (None, None, ShardId(1..)) => {
-            let why = "no backup has it, and the archive of its parent does not reach the split";
+            let why = "no backup contains this shard, and the archive of its parent group does \
+                       not reach the split that created the shard";
             return Err(ArchiveError::Unreachable(why.to_owned()));
         }
-        _ => return Err(ArchiveError::Failed(format!("{destination} has no backup of {cluster}"))),
+        _ => {
+            return Err(ArchiveError::Failed(format!(
+                "{destination} has no backup of cluster {cluster}"
+            )));
+        }
     };
     let end = group.end_after(destination, from)?;
     let mut all = Replayed { label: group.label(), from, ..Replayed::default() };

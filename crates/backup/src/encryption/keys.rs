@@ -84,11 +84,12 @@ impl Keys {
     /// # Errors
     /// The reason, which repeats nothing of the text.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let advice = "`quorate backup keygen FILE` makes one";
+        let advice = "generate a key with `quorate backup keygen FILE`";
         let lines = text.lines().map(str::trim).zip(1..);
         let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
         let key = |(line, number): (&str, u64)| {
-            let what = if line.starts_with("age1") { "only a public key" } else { "no key" };
+            let what =
+                if line.starts_with("age1") { "only a public key" } else { "not a valid key" };
             line.parse().map(Key::new).map_err(|_| {
                 format!("line {number} is {what}. A key begins with {}1; {advice}", Self::PREFIX)
             })
@@ -121,8 +122,8 @@ impl Keys {
             return Ok(());
         }
         Err(BackupError::Key(
-            "it is not encrypted, so anybody could have written it. If it is from before the key, \
-             the flag accept-unencrypted reads it"
+            "the file is not encrypted, so its origin can't be verified. If it was written before \
+             encryption was enabled, pass --accept-unencrypted to read it"
                 .to_owned(),
         ))
     }
@@ -130,8 +131,8 @@ impl Keys {
     fn file_key(&self, stanzas: &[Stanza]) -> Result<FileKey, BackupError> {
         let Some(Stanza { args, body, .. }) = stanzas.iter().find(|it| it.tag == STANZA) else {
             return Err(BackupError::Key(
-                "another program has encrypted it, so it has no proof of who wrote it. If you \
-                 trust it, decrypt it with age -d, and read the result without a key"
+                "the file was encrypted by another program, so Quorate can't verify its origin. \
+                 If you trust the file, decrypt it with age -d, and read the result without a key"
                     .to_owned(),
             ));
         };
@@ -140,10 +141,12 @@ impl Keys {
         let mut fitting = self.all.iter().filter(|key| key.id == *id).peekable();
         if fitting.peek().is_none() {
             let advice = match self.ids().as_str() {
-                "" => ": give its file as backup-key-file".to_owned(),
+                "" => "; set backup-key-file to the file that contains this key".to_owned(),
                 ids => format!(", and the backup-key-file has only {ids}"),
             };
-            return Err(BackupError::Key(format!("it is encrypted with the key {id}{advice}")));
+            return Err(BackupError::Key(format!(
+                "the file is encrypted with the key {id}{advice}"
+            )));
         }
         let proven = |key: &Key| {
             let file_key = key.identity.unwrap_stanzas(stanzas)?.ok()?;

@@ -44,7 +44,7 @@ fn the_last_key_encrypts_and_any_key_of_the_file_decrypts() {
     let (file, id) = (written(&both, b"secret"), new.ids());
     let wrong = refusal(&old, &file);
     assert!(wrong.contains(&format!("the key {id}, ")) && wrong.ends_with(&old.ids()), "{wrong}");
-    assert!(refusal(&Keys::default(), &file).contains(&format!("{id}: give its file")));
+    assert!(refusal(&Keys::default(), &file).contains(&format!("{id}; set backup-key-file")));
     assert!(!format!("{both:?}").contains(Keys::PREFIX));
 }
 

@@ -71,8 +71,10 @@ fn bucket(name: &str, region: &str, of: &Settings) -> Result<rusty_s3::Bucket, S
     };
     let of_amazon = || super::endpoint(&format!("https://s3.{region}.{}", amazon_domain(region)));
     let endpoint = of.endpoint.clone().map_or_else(of_amazon, Ok)?;
-    rusty_s3::Bucket::new(endpoint, style, name.to_owned(), region.to_owned())
-        .map_err(|_| "bucket and endpoint make no host name; use path style".to_owned())
+    rusty_s3::Bucket::new(endpoint, style, name.to_owned(), region.to_owned()).map_err(|_| {
+        "the bucket name and the endpoint do not form a valid host name; set s3-url-style to path"
+            .to_owned()
+    })
 }
 
 impl Client {
@@ -80,7 +82,7 @@ impl Client {
         let (bucket, ca) = (bucket(name, &settings.region, &settings)?, settings.ca.as_deref());
         let connector = match bucket.base_url().scheme() {
             "https" => Some(Connector::new(ca, None).map_err(|it| it.to_string())?),
-            _ if ca.is_some() => return Err("a CA needs an endpoint with https://".to_owned()),
+            _ if ca.is_some() => return Err("s3-ca requires an endpoint with https://".to_owned()),
             _ => None,
         };
         let corrected = Corrected { bucket, server_clock_ahead: SignedDuration::ZERO };
@@ -113,7 +115,11 @@ impl Client {
     }
 
     pub(super) fn unexpected(&self, request: &Request) -> io::Error {
-        self.failed(request, ErrorKind::Other, "the answer is not one of S3; check the endpoint")
+        self.failed(
+            request,
+            ErrorKind::Other,
+            "the server did not send a valid S3 response; check the endpoint",
+        )
     }
 
     /// Returns a successful answer. The error for the status 404 is [`ErrorKind::NotFound`], and
@@ -125,7 +131,7 @@ impl Client {
     /// Sends a request that makes an object of `bytes`, and can succeed only once. If its answer
     /// is lost, only the object shows that it has.
     pub(super) fn complete(&self, request: &Request, bytes: u64) -> io::Result<()> {
-        let head = Request::of_transfer("look at", Method::Head, request.key.clone());
+        let head = Request::of_transfer("read the metadata of", Method::Head, request.key.clone());
         let is_there = || self.try_once(&head).is_ok_and(|answer| has_size(&answer, bytes));
         self.repeat(request, || match self.try_once(request) {
             Err(failure) if !is_there() => Err(failure),

@@ -56,7 +56,7 @@ enum Found {
 fn keys_in(section: &Section) -> Result<Option<Keys>, &'static str> {
     let Some(key) = section.get("aws_access_key_id") else { return Ok(None) };
     if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("has an access key id with a blank or an unusual character");
+        return Err("has an access key id that contains whitespace or an invalid character");
     }
     let secret = section.get("aws_secret_access_key");
     let secret = secret.ok_or("has an access key id, but no secret access key")?;
@@ -109,9 +109,9 @@ impl Profile {
             let file = sections.iter().find(|(_, section)| section.raw(setting).is_some());
             file.map(|(Loaded { path, .. }, _)| {
                 format!(
-                    "the profile {name} in {path} has {setting}, and Quorate asks no server for \
-                     credentials. Use another profile with the line: credential_process = env \
-                     AWS_PROFILE={name} aws configure export-credentials"
+                    "the profile {name} in {path} has {setting}, but Quorate does not fetch \
+                     credentials over the network. Use another profile with the line: \
+                     credential_process = env AWS_PROFILE={name} aws configure export-credentials"
                 )
             })
         };
@@ -144,13 +144,13 @@ impl Profile {
         let others = BTreeSet::from_iter(names.filter(is_other));
         if !others.is_empty() {
             let others = Vec::from_iter(others.into_iter().take(LISTED_MAX)).join(", ");
-            text += &format!("; the setting s3-profile chooses another: {others}");
+            text += &format!("; set s3-profile to select another profile: {others}");
         } else if self.files.iter().any(|(_, origin)| *origin == Origin::Setting) {
-            text += "; it must be like ~/.aws/credentials, or the output of `aws configure \
-                     export-credentials`";
+            text += "; the file must have the format of ~/.aws/credentials, or contain the output \
+                     of `aws configure export-credentials`";
         } else if self.name == DEFAULT {
-            text += "; set s3-credentials-file, or AWS_ACCESS_KEY_ID and \
-                     AWS_SECRET_ACCESS_KEY. The role of a machine or a pod needs a profile with \
+            text += "; set s3-credentials-file, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. \
+                     To use the IAM role of an instance or a pod, configure a profile with \
                      credential_process";
         }
         text

@@ -121,7 +121,8 @@ impl Exchange<'_> {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("backup-s3".to_owned());
             let outcome = thread.spawn_scoped(scope, || Executor::new()?.run(self.ask()))?.join();
-            outcome.unwrap_or_else(|_| Err(io::Error::other("the request has panicked")))
+            outcome
+                .unwrap_or_else(|_| Err(io::Error::other("the thread for the S3 request panicked")))
         })
     }
 
@@ -166,7 +167,7 @@ impl Exchange<'_> {
                 Err(error) => return Err(error),
             }
             if body.len() > ANSWER_BYTES_MAX {
-                let why = "the answer is too large for one of S3; check the endpoint";
+                let why = "the response is too large to be an S3 response; check the endpoint";
                 return Err(io::Error::new(ErrorKind::InvalidData, why));
             }
         }
@@ -196,7 +197,7 @@ impl Watchdog<'_> {
                 break "stopped".to_owned();
             }
             if self.began.elapsed() > DURATION_MAX {
-                break format!("the request has not ended within {} s", DURATION_MAX.as_secs());
+                break format!("the request timed out after {} s", DURATION_MAX.as_secs());
             }
             if let Ok(outcome) = tokio::time::timeout(TICK, &mut step).await {
                 self.moved.set(Instant::now());

@@ -38,7 +38,7 @@ fn parsed<T>(
     written: Option<Written>,
     parse: fn(&str) -> Result<T, String>,
 ) -> Result<Option<T>, String> {
-    let wrong = |place, advice| format!("{place} is wrong: {advice}");
+    let wrong = |place, advice| format!("{place} is invalid: {advice}");
     written.map(|(text, place)| parse(&text).map_err(|advice| wrong(place, advice))).transpose()
 }
 
@@ -98,7 +98,8 @@ impl Options {
         let is_chosen = self.credentials_file.is_some() || self.profile.is_some();
         let fixed = if is_chosen { Ok(None) } else { Credentials::in_variables(variables) };
         let credentials = fixed.transpose().unwrap_or_else(|| Credentials::of_profile(profile));
-        let credentials = credentials.map_err(|why| format!("it needs credentials: {why}"))?;
+        let credentials =
+            credentials.map_err(|why| format!("access to S3 needs credentials: {why}"))?;
         let (style, encryption) = (self.style.or(style), self.encryption);
         Ok(Settings { endpoint, region, style, ca, credentials, encryption })
     }

@@ -77,7 +77,7 @@ pub(super) fn read(file: impl Read) -> Result<Sections, String> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err("it is too large for a file with credentials".to_owned());
+        return Err("the content is too large for a credentials file".to_owned());
     }
     let text = decoded(&bytes);
     let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace());
@@ -96,7 +96,7 @@ fn decoded(bytes: &[u8]) -> String {
 }
 
 fn of_json(text: &str) -> Result<Section, String> {
-    let top: Value = serde_json::from_str(text).map_err(|it| format!("its JSON is wrong: {it}"))?;
+    let top: Value = serde_json::from_str(text).map_err(|it| format!("invalid JSON: {it}"))?;
     let inner = ["Credentials", "AccessKey", "roleCredentials"].iter().find_map(|it| top.get(it));
     let mut section = Section::exact();
     for (name, value) in inner.unwrap_or(&top).as_object().into_iter().flatten() {
@@ -122,7 +122,10 @@ fn of_csv(text: &str) -> Result<Option<Section>, String> {
     };
     let fits = |row: &&str| row.split(separator).count() == head.split(separator).count();
     let (Some(row), None) = (lines.next().filter(fits), lines.next()) else {
-        return Err("the table must have one row, with a value for each column".to_owned());
+        return Err(
+            "a CSV credentials file must have exactly one data row, with a value for each column"
+                .to_owned(),
+        );
     };
     let mut section = Section::default();
     head.split(separator).zip(row.split(separator)).for_each(|(name, it)| section.put(name, it));

@@ -82,10 +82,11 @@ pub(super) fn text(request: &Request, answer: &Answer, keys: &Keys) -> String {
              restore-object`"
         }
         (_, StatusCode::FORBIDDEN) if is_write => {
-            "check the rights of the credentials, and whether the bucket demands s3-sse"
+            "check the permissions of the credentials, and whether the bucket requires \
+             server-side encryption (s3-sse)"
         }
-        (_, StatusCode::FORBIDDEN) => "check the credentials and their rights",
-        _ if text.contains("BadDigest") => "bytes change on their way to the server",
+        (_, StatusCode::FORBIDDEN) => "check the credentials and their permissions",
+        _ if text.contains("BadDigest") => "the data was corrupted in transit to the server",
         (_, status) if status.is_redirection() => &match region(answer) {
             Some(region) => format!("the bucket's region is {region}: check s3-endpoint"),
             None => "redirects are not followed: check s3-endpoint".to_owned(),

@@ -30,8 +30,8 @@ impl Location {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if !(3..=255).contains(&bucket.len()) || !bucket.bytes().all(is_plain) {
             return Err(
-                "after s3:// comes the name of a bucket: at least 3 letters, digits, dots \
-                        and dashes, without credentials, host or port"
+                "s3:// must be followed by a bucket name of at least 3 letters, digits, dots or \
+                 dashes, without credentials, host or port"
                     .to_owned(),
             );
         }
@@ -39,7 +39,9 @@ impl Location {
         // A URL would lose such parts, and XML can't have such characters.
         let is_lost = |part| matches!(part, "" | "." | "..");
         if !path.is_empty() && (path.split('/').any(is_lost) || path.contains(char::is_control)) {
-            return Err("the prefix must not have //, /./, /../ or control characters".to_owned());
+            return Err(
+                "the prefix must not contain //, /./, /../ or control characters".to_owned()
+            );
         }
         Ok(Self { bucket: bucket.to_owned(), path: path.to_owned() })
     }
@@ -79,10 +81,10 @@ impl Encryption {
     pub fn new(algorithm: Option<&str>, kms_key_id: Option<&str>) -> Result<Self, String> {
         if let Some(id) = kms_key_id {
             if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err("it must be the id, the ARN or the alias of a key".to_owned());
+                return Err("expected the ID, ARN or alias of a KMS key".to_owned());
             }
             if algorithm.is_some_and(|name| !name.starts_with("aws:kms")) {
-                return Err("a key needs aws:kms as s3-sse".to_owned());
+                return Err("a KMS key requires s3-sse to be aws:kms or aws:kms:dsse".to_owned());
             }
         }
         let algorithm = algorithm.or(kms_key_id.and(Some("aws:kms"))).map(str::to_owned);

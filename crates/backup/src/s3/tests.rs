@@ -165,7 +165,7 @@ fn a_download_goes_on_where_it_broke_and_takes_no_other_range() {
     let (bucket, server) = answering(&answers.each_ref().map(|text| (206, text.as_str())));
     let read = || io::read_to_string(bucket.open(&File { name: "a".to_owned(), bytes: 6 })?);
     assert_eq!(read().unwrap(), "abcdef");
-    assert!(read().unwrap_err().to_string().contains("not one of S3"));
+    assert!(read().unwrap_err().to_string().contains("not send a valid S3 response"));
     assert!(server.join().unwrap()[2].contains("range: bytes=2-5\r\n"));
 }
 

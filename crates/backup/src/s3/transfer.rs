@@ -67,7 +67,10 @@ impl<'a> Multipart<'a> {
 
     fn add(&mut self, mut request: Request) -> io::Result<()> {
         if self.tags.len() == PARTS_MAX {
-            return Err(io::Error::other(format!("{} needs over {PARTS_MAX} parts", self.key)));
+            return Err(io::Error::other(format!(
+                "the upload of {} exceeds the S3 limit of {PARTS_MAX} parts",
+                self.key
+            )));
         }
         self.bytes += request.body.len() as u64 + request.work_bytes;
         let number = (self.tags.len() + 1).to_string();

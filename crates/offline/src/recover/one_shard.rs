@@ -30,7 +30,11 @@ fn read(
     shards::refuse_directory_of_shard(env, dir)?;
     let (unfinished, root) = stored(env, dir, tell)?;
     if unfinished {
-        return Err(refused("a recovery of the whole cluster was interrupted: finish it".into()));
+        return Err(refused(
+            "a recovery of the whole cluster was interrupted; complete it by running the command \
+             without --shard"
+                .into(),
+        ));
     }
     let found = shards::read(env, dir, (&root, shard), tell)?;
     Ok([root, found])
@@ -43,28 +47,34 @@ fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Slots, Reco
     let is_split = layout.split.as_ref().is_some_and(|it| [it.parent, it.child].contains(&shard));
     let Some(slots) = layout.map.slots(shard).filter(|_| !is_split) else {
         return Err(refused(format!(
-            "shard {shard} has a part in a split that has not ended, so its slots are not certain: \
-             end it with `quorate shard adopt`, or recover the whole cluster"
+            "shard {shard} is involved in an unfinished split, so the ownership of its slots is \
+             uncertain. Abandon the split with `quorate shard adopt`, or recover the whole cluster"
         )));
     };
     let given = own.split().filter(|it| matches!(it.stage, Stage::Made { .. }));
     let (had, given) = (own.slots(), given.map(|it| it.plan.slots.clone()).unwrap_or_default());
     if slots.filter(|slot| !had.contains(slot) && !given.contains(slot)).count() > 0 {
-        return Err(unusable(format!("this node's root has missed a split of shard {shard}")));
+        return Err(unusable(format!(
+            "this node's copy of the root group is outdated: it is missing a split of shard \
+             {shard}"
+        )));
     }
     let name = &root.identity.name;
     if found.identity.name != *name {
         let whose = &found.identity.name;
-        return Err(refused(format!("shard {shard} is a copy from {whose}: recover it there")));
+        return Err(refused(format!(
+            "the directory of shard {shard} was copied from the node {whose}; run the recovery on \
+             that node"
+        )));
     }
     let voters = own.members().iter().filter(|(it, _)| found.machine.configuration().is_voter(*it));
     let others = voters.map(|(_, member)| member.name.as_str()).filter(|it| it != name);
     let left = Vec::from_iter(others.filter(|it| of_root.members().by_name(it).is_some()));
     if !left.is_empty() {
         return Err(refused(format!(
-            "the other voters of shard {shard} must have left the cluster, or they could serve it, \
-             too. Start this node again, remove {} with `quorate member remove NAME --force`, and \
-             repeat the command",
+            "the other voters of shard {shard} must have left the cluster before the recovery, or \
+             they could form a second majority for the shard. Start this node again, remove {} \
+             with `quorate member remove NAME --force`, then stop this node and repeat the command",
             left.join(", ")
         )));
     }
@@ -83,7 +93,9 @@ pub fn look_at_shard(
     tell: Tell<'_>,
 ) -> Result<Survivor, RecoverError> {
     let states @ [_, found] = &read(env, dir, ShardId(shard), tell)?;
-    let notes = check(states, ShardId(shard)).err().map(|why| format!("Not yet: {why}."));
+    let notes = check(states, ShardId(shard))
+        .err()
+        .map(|why| format!("Recovery is not possible yet: {why}."));
     let unfinished = is_recovering(env, &directory_of(dir, ShardId(shard)))?;
     Ok(Survivor { notes: Vec::from_iter(notes), unfinished, ..found.check(tell)? })
 }

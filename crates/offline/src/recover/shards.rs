@@ -33,8 +33,8 @@ pub(super) fn refuse_directory_of_shard(env: &Env, dir: &Path) -> Result<(), Rec
     match identity::look(&*env.disk, dir).map_or(0, |identity| identity.shard) {
         0 => Ok(()),
         shard => Err(RecoverError::Io(std::io::Error::other(format!(
-            "{} is the directory of shard {shard}, which is recovered with its root: give the data \
-             directory that has it below `shards`",
+            "{} is the directory of shard {shard}, which is recovered with its root group. \
+             Specify the node's data directory, which contains the `shards` directory",
             dir.display()
         )))),
     }
@@ -59,9 +59,9 @@ pub(super) fn read(
     let why = if found.identity.cluster != cluster_of_shard(root.identity.cluster, shard) {
         "belongs to another shard or cluster"
     } else if found.machine.catalog().ownership().is_none_or(|owner| owner.shard != shard) {
-        "is the copy for a split, and has not become the new shard"
+        "is a temporary copy for a split, and has not become the new shard"
     } else if found.identity.origin.is_some_and(|origin| is_given_up(origin.split)) {
-        "is left over from a split that was given up"
+        "is left over from an abandoned split"
     } else {
         return Ok(found);
     };
@@ -120,14 +120,14 @@ impl<'a> Shards<'a> {
             let (child, of_child) = (plan.child, self.found.get(&plan.child));
             if *stage == Stage::Cancelled && of_child.is_some_and(|it| it.1 == Some(plan.number)) {
                 let dir = directory_of(self.dir, child);
-                let why = "is left over from a split that was given up: move it away";
+                let why = "is left over from an abandoned split; move it out of the data directory";
                 return Err(std::io::Error::other(format!("{} {why}", dir.display())).into());
             }
             if stage.is_open() && of_child.is_none() && self.layout.map.slots(child).is_none() {
                 self.notes.push(format!(
-                    "The split into shard {child} is given up, and {} keeps its keys. If that \
-                     shard has begun on {}, copy shards/{child} from there, or its writes are \
-                     lost.",
+                    "The recovery abandons the split that creates shard {child}, and {} keeps its \
+                     keys. If shard {child} has already started on {}, copy shards/{child} from \
+                     one of those nodes first; otherwise the writes to shard {child} are lost.",
                     plan.parent.name(),
                     plan.machines.join(", ")
                 ));
@@ -148,8 +148,11 @@ impl<'a> Shards<'a> {
         if absent.is_empty() {
             if let Some(map) = ShardMap::new(self.found.values().map(|it| it.0.clone()).collect()) {
                 let unused = self.faults.iter();
-                self.notes
-                    .extend(unused.map(|(it, why)| format!("Shard {it} is left out: {why}.")));
+                self.notes.extend(
+                    unused.map(|(it, why)| {
+                        format!("Shard {it} is excluded from the recovery: {why}.")
+                    }),
+                );
                 return Ok(Ok(map));
             }
             // A shard has given slots to a child that this root has not heard of.
@@ -159,7 +162,12 @@ impl<'a> Shards<'a> {
     }
 
     fn why_missing(&self, shard: ShardId) -> String {
-        let empty = || format!("{} holds no node", directory_of(self.dir, shard).display());
+        let empty = || {
+            format!(
+                "{} is not the data directory of a node",
+                directory_of(self.dir, shard).display()
+            )
+        };
         let why = self.faults.get(&shard).cloned().unwrap_or_else(empty);
         match self.layout.placement.get(usize::from(shard.0) - 1) {
             Some(names) => format!("{why}; its voters were {}", names.join(", ")),
@@ -178,9 +186,9 @@ impl Survivor {
 fn incomplete(missing: &[(u16, String)]) -> RecoverError {
     let each = String::from_iter(missing.iter().map(|(it, why)| format!("\n  shard {it}: {why}")));
     RecoverError::Io(std::io::Error::other(format!(
-        "these shards are missing. For each, copy shards/NUMBER from a stopped survivor that has \
-         it into this data directory, and repeat the command. If none has it, restore a \
-         backup:{each}"
+        "the shards listed below are missing. For each shard, copy shards/NUMBER from a stopped \
+         surviving node into this data directory, and repeat the command. If no surviving node \
+         has the shard, restore a backup:{each}"
     )))
 }
 

@@ -63,8 +63,12 @@ impl Fetching<'_> {
         }
         let reading = async { tokio::time::timeout(PATIENCE, self.stream.read(into)).await };
         let read = self.executor.run(reading);
-        let read = read.map_err(|_| io::Error::other("the node has stopped sending"))?;
-        read.map_err(|error| io::Error::other(format!("the connection broke: {error}")))
+        let read = read.map_err(|_| {
+            io::Error::other("the backup download timed out because the node stopped sending data")
+        })?;
+        read.map_err(|error| {
+            io::Error::other(format!("the connection failed during the backup download: {error}"))
+        })
     }
 
     fn wait_for_writer(&mut self, bytes: usize) -> io::Result<()> {
@@ -101,7 +105,9 @@ pub(super) struct Transfer {
 }
 
 fn outcome(fetching: JoinHandle<Result<Checked, String>>) -> Result<Checked, String> {
-    fetching.join().map_err(|_| "the check has panicked".to_owned())?
+    fetching
+        .join()
+        .map_err(|_| "the thread that downloads and verifies the backup panicked".to_owned())?
 }
 
 impl Transfer {

@@ -18,7 +18,10 @@ pub(super) fn keys(layers: &Layers) -> Result<Keys, Failure> {
     // Any other error would repeat the value.
     if given.text.to_ascii_uppercase().contains(&format!("{}1", Keys::PREFIX)) {
         let place = given.place;
-        return Err(Failure::usage(format!("{place} is a key: give the name of a file with it")));
+        return Err(Failure::usage(format!(
+            "{place} contains the encryption key itself; specify the name of a file that contains \
+             the key"
+        )));
     }
     let keys = given.parse(secret::backup_keys)?;
     Ok(if layers.is_on("accept-unencrypted")? { keys.accepting_unencrypted() } else { keys })
@@ -38,8 +41,8 @@ pub(crate) fn keygen(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     }
     destination::write(&name, "a new key", out, fill)?;
     progress::say(&format!(
-        "{name} has a new key. Keep a copy in another place: without it, nobody can read the \
-         backups"
+        "Wrote a new encryption key to {name}. Store a copy elsewhere: backups encrypted with \
+         this key can't be restored without it"
     ));
     Ok(())
 }

@@ -39,7 +39,7 @@ impl<'a> Counter<'a> {
             self.has_given_up = matches!(error, BackupError::Io(it)
                 if !matches!(it.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied));
             let others = if self.has_given_up { " and of the remaining backups" } else { "" };
-            progress::say(&format!("the keys of {}{others} are not counted: {error}", file.name));
+            progress::say(&format!("can't count the keys of {}{others}: {error}", file.name));
         });
         counts.ok()
     }
@@ -70,9 +70,10 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
     let dir = format!("{}-{}", dir.trim_end_matches('/'), name.index);
     let command = restore_command(layers, &place::within(&**destination, &file.name), &dir);
     progress::say(&format!(
-        "warning: an earlier backup has far more {kind}: {then} at {taken}. The newest, which is \
-         restored now, has {now}.\nIf they were removed by mistake, restore the earlier one into a \
-         directory of its own:\n  {command}"
+        "warning: an earlier backup has far more {kind}: {then} at {taken}. The newest backup, \
+         which is being restored, has {now}.\n\
+         If the keys were deleted by mistake, restore the earlier backup into a separate \
+         directory:\n  {command}"
     ));
 }
 

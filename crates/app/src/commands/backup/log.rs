@@ -49,7 +49,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         log.advance(&filter)?;
     }
     let ends = logs.iter().filter_map(|log| Some((log.entries.end()?, log)));
-    let none = || failed(format!("{destination} has no archive: set archive-every on the nodes"));
+    let none = || {
+        failed(format!(
+            "{destination} has no archive of the Raft log; to enable archiving, set archive-every \
+             on the nodes"
+        ))
+    };
     let (end, last) = ends.max_by_key(|(end, _)| end.at_ms).ok_or_else(none)?;
     out.flush()?;
     // Retention or a gap may have taken the start of the time that was asked for.
@@ -63,7 +68,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             )
         });
     progress::say(&format!(
-        "{began}The archive ends with entry {} of {}. Newer writes arrive within archive-every.",
+        "{began}The archive ends with entry {} of {}. A running cluster archives newer writes \
+         within the archive-every interval.",
         last.name(end.index),
         moment::show(end.at_ms, quorate::env::real::env().clock.wall_ms())
     ));

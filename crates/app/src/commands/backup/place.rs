@@ -16,9 +16,9 @@ use crate::settings::{self, path};
 
 const STYLES: [(&str, Style); 2] = [("path", Style::Path), ("virtual-host", Style::VirtualHost)];
 
-const TWO_FORMS: &str = "give a path on this machine, such as /mnt/backups, or s3://BUCKET/PREFIX. \
-    Mount a directory of another machine first. If this is meant as a relative path, begin it \
-    with ./";
+const TWO_FORMS: &str = "specify a path on this machine, such as /mnt/backups, or \
+                         s3://BUCKET/PREFIX. To use a remote directory, mount it first. If the \
+                         value is a relative path, prefix it with ./";
 
 /// A path on this machine, or in a bucket.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ fn discreetly<T>(
     parse: impl FnOnce(&str) -> Result<T, String>,
 ) -> Result<Option<T>, Failure> {
     let Some(given) = layers.get(name) else { return Ok(None) };
-    let refused = |advice| Failure::usage(format!("{} is wrong: {advice}", given.place));
+    let refused = |advice| Failure::usage(format!("{} is invalid: {advice}", given.place));
     parse(given.text).map(Some).map_err(refused)
 }
 

@@ -41,21 +41,34 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
         let given = |name| layers.get(name).filter(|it| *it.source != Source::Stored);
         let changed = |name| given(name).filter(|it| Some(it.text) != defaults.get(name));
         return match names.into_iter().find_map(changed) {
-            Some(given) => Err(given.refused("it needs --backup-to: say where the backups go")),
+            Some(given) => Err(given
+                .refused("this setting needs --backup-to, which specifies the backup location")),
             None => Ok(None),
         };
     };
-    let every = layers.require("backup-every", period, "say how often")?;
-    let count = layers.require("backup-keep", |it| settings::number(it, KEPT), "say how many")?;
+    let every = layers.require("backup-every", period, "specify the interval between backups")?;
+    let count = layers.require(
+        "backup-keep",
+        |it| settings::number(it, KEPT),
+        "specify the number of backups to keep",
+    )?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let periods = |name| {
-        let number = layers.require(name, |it| settings::number(it, PERIODS), "say how many");
+        let number = layers.require(
+            name,
+            |it| settings::number(it, PERIODS),
+            "specify the number of backups to keep",
+        );
         number.map(|number| usize::try_from(number).unwrap_or(usize::MAX))
     };
     let (daily, weekly) = (periods("backup-keep-daily")?, periods("backup-keep-weekly")?);
     let age = layers.parse("backup-max-age", period)?;
     let time = |text: &str| duration::parse_seconds(text, None, Duration::ZERO..=LONGEST);
-    let before_loss = layers.require("backup-keep-before-loss", time, "say how long")?;
+    let before_loss = layers.require(
+        "backup-keep-before-loss",
+        time,
+        "specify how long to keep the last backup from before a large loss of keys",
+    )?;
     let retention = Retention { count, every, age, daily, weekly, before_loss };
     let archive_every = layers.parse("archive-every", period)?;
     let destination = place.destination(layers)?.into();
@@ -69,7 +82,9 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
 /// It does, or there are no backups.
 pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(), Failure> {
     let (Some(plan), Some(least)) = (plan, least) else {
-        return Err(Failure::usage("it needs --backup-to: say where the backups go"));
+        return Err(Failure::usage(
+            "this setting needs --backup-to, which specifies the backup location",
+        ));
     };
     let keeps = |Plan { every, retention: it, .. }: &Plan| {
         let [count, daily, weekly] = [it.count, it.daily, it.weekly].map(|number| number as u64);
@@ -80,8 +95,9 @@ pub(crate) fn check_keeps(plan: Option<&Plan>, least: Option<&Plan>) -> Result<(
         return Ok(());
     }
     Err(Failure::usage(
-        "backups would be removed sooner than by the node's flags, variables and file; only an \
-         edit there allows that. For a shorter backup-every, raise backup-keep first",
+        "this change would delete backups sooner than the node's flags, environment variables and \
+         configuration file allow. Retention can only be reduced by editing that startup \
+         configuration. To shorten backup-every, raise backup-keep first",
     ))
 }
 

@@ -51,12 +51,13 @@ pub(super) fn restore(
     } else {
         let (objects, table) = of_shards(shards, &state.contents.shards);
         facts.push(("shards", if json { objects } else { shards.len().into() }));
-        (format!("\n{table}\n"), "these entries".to_owned())
+        (format!("\n{table}\n"), "the entries listed above".to_owned())
     };
     let notice = format!(
-        "{table}\nEverything is as it was after {when}. Whatever was undone later is back, too: \
-         deleted users, revoked passwords, finished jobs and released locks. Revoke those \
-         passwords again, and check the queues before you start the workers.\n"
+        "{table}\nThe data was restored to its state after {when}. All later changes are \
+         reverted, so deleted users, revoked passwords, finished jobs and released locks are \
+         back. Revoke those passwords again, and check your job queues before you start the \
+         workers.\n"
     );
     Ok((restored, facts, notice))
 }
@@ -84,7 +85,8 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
     let cluster = state::cluster(layers, &*destination)?;
     if archive::runs_after(&*destination, &cluster, 0).next().is_none() {
         return Err(failed(format!(
-            "{destination} has no archive: set archive-every on the nodes"
+            "{destination} has no archive of the Raft log; to enable archiving, set archive-every \
+             on the nodes"
         )));
     }
     let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
@@ -97,8 +99,9 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
         show(&all, json, out)?;
         if root.backups_after_end > 0 {
             progress::say(
-                "warning: the archive ends before the newest backup, so no entries lead to it. \
-                 That is normal if no client has written since; otherwise ask `quorate doctor`",
+                "warning: the log archive ends before the newest backup, so the replay did not \
+                 reach that backup. This is normal if no client has written since the last \
+                 archived entry; otherwise run `quorate doctor`",
             );
         }
     } else {
@@ -114,8 +117,8 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
         return Ok(());
     }
     Err(failed(format!(
-        "{destination} lacks the files with the entries {}. All others are whole; --since leaves \
-         out a gap that is known",
+        "{destination} is missing the archive files with the entries {}. The replayed files are \
+         intact. To skip a known gap, use --since",
         gaps.join(", ")
     )))
 }

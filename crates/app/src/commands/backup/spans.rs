@@ -23,7 +23,7 @@ type Clusters = BTreeMap<String, u16>;
 fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
     match listed {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            progress::say(&format!("an archive is left out, if there is one: {error}"));
+            progress::say(&format!("can't check the backup location for a log archive: {error}"));
             Ok(T::default())
         }
         listed => listed.map_err(failed),
@@ -43,7 +43,9 @@ fn of_all<'a>(
             // They need the contents of files, and a list must work without the right to read
             // those.
             true => archive::spans_with_shards(destination, cluster).unwrap_or_else(|error| {
-                progress::say(&format!("the archive of {cluster} is left out: {error}"));
+                progress::say(&format!(
+                    "can't list the restorable time ranges of cluster {cluster}: {error}"
+                ));
                 Vec::new()
             }),
         };
@@ -94,7 +96,7 @@ pub(crate) fn end_beside(backup: &Input) -> Result<Point, Failure> {
     else {
         // A file that was named must be restorable without access to the files around it.
         if let Err(error) = warn_about_named(backup) {
-            progress::say(&format!("an archive is left out, if there is one: {error}"));
+            progress::say(&format!("can't check the backup location for a log archive: {error}"));
         }
         return Ok(Point::default());
     };
@@ -121,7 +123,7 @@ fn warn_about_named(backup: &Input) -> io::Result<()> {
     if archive::goes_on_after(destination, &named)? {
         let (location, cluster) = (for_shell(destination.to_string()), named.0.cluster);
         warn_of_later_writes(&format!(
-            "replace the file with {location} --cluster {cluster}, and add"
+            "replace the file argument with {location} --cluster {cluster}, and add"
         ));
     }
     Ok(())
@@ -129,7 +131,7 @@ fn warn_about_named(backup: &Input) -> io::Result<()> {
 
 fn warn_of_later_writes(action: &str) {
     progress::say(&format!(
-        "warning: the archive contains writes that were made after this backup. To restore them, \
-         too, {action} --until end, or --before with the index of a mistake"
+        "warning: the archive contains writes that were made after this backup. To restore them \
+         too, {action} --until end, or --before with the index of the first log entry to exclude"
     ));
 }

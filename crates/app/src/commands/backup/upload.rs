@@ -28,7 +28,10 @@ impl Target {
         let (parent, name) = place::split(location);
         let bucket = place::bucket(layers, parent)?;
         if place::find(&bucket, name)?.is_some() {
-            return Err(failed(format!("{location} is there already; a backup replaces nothing")));
+            return Err(failed(format!(
+                "{location} already exists, and a backup never overwrites a file; choose another \
+                 name"
+            )));
         }
         Ok(Self { bucket, name: name.to_owned(), url: location.to_string(), keys })
     }
@@ -47,7 +50,9 @@ impl Target {
         let aborted = self.bucket.abort_uploads(&self.name, &|name| name == self.name);
         // Whoever may only write must not be warned each time.
         if let Some(error) = aborted.err().filter(|it| it.kind() != ErrorKind::PermissionDenied) {
-            progress::say(&format!("unfinished uploads may be left: {error}"));
+            progress::say(&format!(
+                "can't clean up incomplete multipart uploads in the bucket: {error}"
+            ));
         }
         let checked = written?;
         self.read_back(&checked).map(|()| checked)
@@ -62,13 +67,16 @@ impl Target {
         let checked = fetch(&mut upload)?;
         upload.finish().map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied => failed(error),
-            _ => failed(format!("{error}. If the object is there all the same, {}", self.advice())),
+            _ => failed(format!(
+                "{error}. If the object was created despite this error, {}",
+                self.advice()
+            )),
         })?;
         Ok(checked)
     }
 
     fn advice(&self) -> String {
-        format!("`quorate backup verify {}` tells whether it is good", self.url)
+        format!("`quorate backup verify {}` checks whether the backup is intact", self.url)
     }
 
     /// Not every server compares the checksums that it is sent.
@@ -84,20 +92,31 @@ impl Target {
         let outcome = read().or_else(|it| if is_unread(&it) { Err(it) } else { read() });
         let why = match outcome {
             Ok(found) if found == *sent => return Ok(()),
-            Ok(_) => return Err(failed(format!("{url} was replaced by another backup meanwhile"))),
+            Ok(_) => {
+                return Err(failed(format!(
+                    "{url} was overwritten by another backup before the upload could be verified"
+                )));
+            }
             Err(BackupError::Io(error)) if error.kind() == ErrorKind::PermissionDenied => {
-                progress::say(&format!("only the server has checked the upload: {error}"));
+                progress::say(&format!(
+                    "can't read the backup back, so only the server has checked the upload: \
+                     {error}"
+                ));
                 return Ok(());
             }
             Err(BackupError::Io(error)) => {
                 let advice = self.advice();
-                return Err(failed(format!("{url} is written, but {error}. {advice}")));
+                return Err(failed(format!(
+                    "{url} was uploaded, but could not be verified: {error}. {advice}"
+                )));
             }
             Err(why) => why,
         };
         let fate = match self.bucket.remove(&self.name) {
-            Ok(()) => "It was removed".to_owned(),
-            Err(error) => format!("Remove it yourself: {error}"),
+            Ok(()) => "The object was removed".to_owned(),
+            Err(error) => {
+                format!("Remove the object manually, because automatic removal failed: {error}")
+            }
         };
         Err(failed(format!("{url} differs from what was sent: {why}. {fate}")))
     }

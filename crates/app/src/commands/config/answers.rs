@@ -160,11 +160,11 @@ impl Answers {
     fn how_long(&self, scope: Scope) -> Option<&'static str> {
         let (_, first) = self.settings().next()?;
         Some(if self.settings().any(|(_, setting)| setting.after_restart.is_some()) {
-            "It does not outlast a restart on all members."
+            "On some members, the change will be lost at the next restart."
         } else if first.change == Change::Cluster || scope == Scope::Cluster {
-            "It outlasts restarts, and new members get it."
+            "The change persists across restarts, and also applies to members that join later."
         } else {
-            "It outlasts restarts, and applies only to the members listed above."
+            "The change persists across restarts, and applies only to the members listed above."
         })
     }
 }

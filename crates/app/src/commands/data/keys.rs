@@ -42,7 +42,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         layers.parse("limit", |text| text.parse().map_err(|_| "it must be a number".into()))?;
     let mut nodes = tool::redis(&layers)?;
     let (headings, rows) = match (layers.is_on("largest")?, layers.is_on("hottest")?) {
-        (true, true) => return Err(Failure::usage("give either --largest or --hottest")),
+        (true, true) => return Err(Failure::usage("--largest and --hottest cannot be combined")),
         (false, false) => {
             let most = limit.unwrap_or(usize::MAX);
             let is_found = if is_versioned {
@@ -158,7 +158,9 @@ fn hottest(nodes: &mut Cluster, pattern: &[u8]) -> Result<Ranked, Failure> {
     for addr in addrs.filter(|addr| Some(*addr) != info.get("addr")) {
         match nodes.endpoint().at(addr).connect().and_then(|mut node| node.call(&ASKED)) {
             Ok(reply) => replies.push(reply),
-            Err(halt) => say(&format!("{halt}; its clients are not counted")),
+            Err(halt) => say(&format!(
+                "{halt}; the result excludes the commands that clients sent to this node"
+            )),
         }
     }
     let mut sums = BTreeMap::<&[u8], i64>::new();

@@ -29,8 +29,8 @@ fn described(words: &[&str]) -> Option<(&'static str, &'static str)> {
 /// The answer to `help` with these words.
 pub(super) fn help(words: &[&str]) -> String {
     let Some((syntax, summary)) = described(words) else {
-        return "Type a command of Redis. Tab completes its name, `help COMMAND` explains it, and \
-                Ctrl-D ends the shell."
+        return "Type a Redis command. Tab completes command names, `help COMMAND` describes a \
+             command, and Ctrl-D exits the shell."
             .to_owned();
     };
     format!("{}\n  {summary}", format!("{} {syntax}", words.join(" ").to_uppercase()).trim_end())

@@ -29,7 +29,10 @@ pub(super) fn words(layers: &Layers, name: &str) -> Result<Vec<Vec<u8>>, Failure
         }
         let one = quorate_resp::words_of(text.as_bytes()).filter(|words| words.len() == 1);
         one.and_then(|mut words| words.pop()).ok_or_else(|| {
-            Failure::usage(format!("{} is {text:?}: its quote must close at its end", given.place))
+            Failure::usage(format!(
+                "{} is {text:?}: a value that starts with a quote must end with the closing quote",
+                given.place
+            ))
         })
     };
     given.text.split(REST_SEPARATOR).map(word).collect()
@@ -42,13 +45,13 @@ pub(super) fn words(layers: &Layers, name: &str) -> Result<Vec<Vec<u8>>, Failure
 pub(super) fn is_versioned(layers: &Layers) -> Result<bool, Failure> {
     let is_versioned = layers.is_on("versioned")?;
     let (names, advice) = if is_versioned {
-        (&["db", "largest", "hottest"][..], "Redis' keys: leave out --versioned, or this flag")
+        (&["db", "largest", "hottest"][..], "Redis keys: remove either this flag or --versioned")
     } else {
         (&["revision", "history", "prefix", "lease"][..], "versioned keys: add --versioned")
     };
     // A variable or a file may name a database for all commands.
     match names.iter().filter_map(|name| layers.get(name)).find(|it| *it.source == Source::Flag) {
-        Some(given) => Err(Failure::usage(format!("{} is for {advice}", given.place))),
+        Some(given) => Err(Failure::usage(format!("{} applies only to {advice}", given.place))),
         None => Ok(is_versioned),
     }
 }
@@ -119,10 +122,10 @@ pub(super) fn hint(
 ) -> Option<&'static str> {
     let mut missed = missed.iter().take(if wants_hint(layers) { LOOKS_MAX } else { 0 });
     if is_versioned(layers).ok()? {
-        let text = "Redis' keys have one of that name, which is reached without --versioned";
+        let text = "a matching Redis key exists: run the command without --versioned";
         missed.any(|keys| keys.is_in_redis(nodes)).then_some(text)
     } else {
-        let text = "the versioned keys have one of that name: add --versioned";
+        let text = "a matching versioned key exists: add --versioned";
         missed.any(|keys| keys.is_in_versioned(nodes)).then_some(text)
     }
 }

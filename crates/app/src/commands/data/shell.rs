@@ -69,7 +69,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     }
     for (line, number) in io::BufRead::split(io::stdin().lock(), b'\n').zip(1..) {
         let line =
-            line.map_err(|error| Failure::other(format!("can't read the input: {error}")))?;
+            line.map_err(|error| Failure::other(format!("can't read standard input: {error}")))?;
         match shell.run_line(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line), out)? {
             Ran::Well => {}
             Ran::Quit => break,
@@ -109,7 +109,7 @@ impl Shell {
     }
 
     fn converse(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
-        let failed = |error: ReadlineError| Failure::other(format!("the terminal: {error}"));
+        let failed = |error: ReadlineError| Failure::other(format!("terminal error: {error}"));
         let config = Config::builder().completion_type(CompletionType::List);
         let config = config.max_history_size(HISTORY_LINES_MAX).map_err(failed)?.build();
         let mut editor = Editor::<_, FileHistory>::with_config(config).map_err(failed)?;
@@ -136,7 +136,7 @@ impl Shell {
                     && let Some(Err(error)) =
                         history.as_ref().map(|path| editor.append_history(path))
                 {
-                    say(&format!("the history is not saved: {error}"));
+                    say(&format!("can't save the command history: {error}"));
                     history = None;
                 }
                 match self.run_line(line.as_bytes(), out) {
@@ -198,7 +198,8 @@ impl Shell {
                     self.transaction = Transaction::None;
                 }
                 Err(Failure::other(
-                    "the transaction is lost: nothing is sent up to EXEC or DISCARD",
+                    "the transaction was aborted because its connection was lost; the shell \
+                     rejects all commands until you enter EXEC or DISCARD",
                 ))
             }
             Some(_) => self.execute(words, out),
@@ -253,8 +254,8 @@ impl Shell {
             self.transaction = Transaction::Lost;
         }
         Failure::other(format!(
-            "{why}; the command may have taken effect. A new connection has no MULTI, WATCH or \
-             AUTH of this one"
+            "{why}; the command may have taken effect. The MULTI, WATCH and AUTH state of this \
+             connection is lost"
         ))
     }
 }

@@ -61,7 +61,10 @@ pub(super) fn revision(layers: &Layers) -> Result<i64, Failure> {
 }
 
 fn overtaken() -> Failure {
-    Failure::other("the output is incomplete: its revision was compacted meanwhile. Run it again")
+    Failure::other(
+        "the output is incomplete, because the revision being read was compacted. Run the command \
+         again",
+    )
 }
 
 /// Hands the keys of `request` to `take`. All pages are of one revision, which is returned.
@@ -185,12 +188,10 @@ impl Lease {
         let ttl = |text: &str| duration::parse_seconds(text, Some(SECOND), least..=most);
         let id = |text: &str| {
             let id = text.parse().ok().filter(|id| *id != 0);
-            id.ok_or_else(|| {
-                "it must be the number of a lease, as `quorate leases` shows it".into()
-            })
+            id.ok_or_else(|| "expected a lease ID, as listed by `quorate leases`".into())
         };
         match (layers.parse("ttl", ttl)?, layers.parse("lease", id)?) {
-            (Some(_), Some(_)) => Err(Failure::usage("give either --ttl or --lease")),
+            (Some(_), Some(_)) => Err(Failure::usage("--ttl and --lease cannot be combined")),
             (Some(ttl), None) => Ok(Self::New(ttl.as_secs().cast_signed())),
             (None, id) => Ok(Self::Given(id.unwrap_or(0))),
         }
@@ -203,7 +204,11 @@ pub(super) fn set(nodes: &mut Cluster, mut put: Put, lease: &Lease) -> Result<()
         Lease::Given(id) => id,
         Lease::New(ttl) => {
             let granted = write(nodes, &LeaseGrant { ttl, id: 0 }).map_err(Failure::from);
-            let failed = |why| Failure::other(format!("the key is unchanged. Its lease: {why}"));
+            let failed = |why| {
+                Failure::other(format!(
+                    "the key is unchanged, because creating its lease failed: {why}"
+                ))
+            };
             granted.and_then(|answer| Ok(answer?)).map_err(failed)?.id
         }
     };

@@ -67,7 +67,10 @@ impl Servers {
         let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
         self.narrow(&format!("the library {}", Quoted(head)), |server| {
             let why = server.refusal(code)?;
-            Some(format!("{why}. FUNCTION LOAD REPLACE changes it, and FUNCTION DELETE removes it"))
+            Some(format!(
+                "{why}. Change the library with FUNCTION LOAD REPLACE, or remove it with FUNCTION \
+                 DELETE"
+            ))
         });
     }
 
@@ -78,8 +81,9 @@ impl Servers {
             let is_old = server < Redis(8, 8) || (Valkey(0, 0)..Valkey(9, 1)).contains(&server);
             (is_old != is_for_old).then(|| {
                 format!(
-                    "its entry {} has a length that older servers write in another way. A file \
-                     --for redis-7 has their way, and XDEL removes the entry",
+                    "the stream entry {} has a length that older and newer servers encode \
+                     differently. Only an export with --for redis-7 uses the older encoding. You \
+                     can also remove the entry with XDEL",
                     entry.id
                 )
             })
@@ -98,8 +102,8 @@ impl Servers {
     pub(super) fn refusal(&self) -> Option<String> {
         let reasons = self.reasons.join("\n  ");
         let text = format!(
-            "the servers that the file is for would refuse all of it; --for names others:\n  \
-             {reasons}"
+            "none of the target servers could load this export. Fix the problems below, or select \
+             other servers with --for:\n  {reasons}"
         );
         self.are_none().then_some(text)
     }

@@ -65,16 +65,19 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
     if let Some(given) =
         FOREIGN.iter().find_map(|it| layers.get(it).filter(|it| *it.source == Source::Flag))
     {
-        return Err(Failure::usage(format!("SOURCE is a backup: leave out {}", given.place)));
+        return Err(Failure::usage(format!(
+            "{} cannot be used when SOURCE is a backup",
+            given.place
+        )));
     }
     match (super::is_check(layers)?, layers.is_on("missing")?, layers.is_on("merge")?) {
         (true, ..) => Ok(Mode::Check),
         (_, true, false) => Ok(Mode::Missing),
         (_, false, true) => Ok(Mode::Merge),
         _ => Err(Failure::usage(
-            "SOURCE is a backup, so give one of these: --check compares its keys with the \
-             cluster's, --missing writes those that the cluster lacks, and --merge also replaces \
-             the others",
+            "SOURCE is a backup, so one of these flags is required: --check compares the backup's \
+             keys with the cluster, --missing imports only the keys that the cluster does not \
+             have, and --merge also overwrites existing keys",
         )),
     }
 }
@@ -134,14 +137,12 @@ fn write_replayed(
 }
 
 fn notes(versioned_keys: u64, tally: &Tally) -> Vec<String> {
-    let left_out =
-        [(versioned_keys, "versioned keys"), (tally.libraries, "libraries of functions")];
+    let left_out = [(versioned_keys, "versioned keys"), (tally.libraries, "function libraries")];
     let left_out = left_out.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| {
-        format!(
-            "{count} {what} are left out: they come back only with a whole `quorate backup restore`"
-        )
+        format!("{count} {what} were skipped; only a full `quorate backup restore` restores them")
     });
-    let none = "the source has no such key; `quorate backup list` shows how many each backup has";
+    let none = "the backup contains no matching keys; `quorate backup list` shows the number of \
+                keys in each backup";
     (tally.keys == 0).then(|| none.to_owned()).into_iter().chain(left_out).collect()
 }
 
@@ -152,13 +153,17 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
     let mode = mode(layers)?;
     let skipped = super::list(layers.get("skip").map_or("", |given| given.text));
     let selection = Selection::new(super::mapping(layers)?, skipped, true);
-    let (target, parent) =
-        (state::target(layers)?, layers.require("spool-dir", path::resolve, "name one")?);
+    let (target, parent) = (
+        state::target(layers)?,
+        layers.require("spool-dir", path::resolve, "specify a directory for temporary files")?,
+    );
     super::confirm(layers)?;
     let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
     let scratch = Scratch { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
     let file = state::unlinked_file(scratch.parent).map_err(|failure| {
-        Failure::other(format!("{failure}; --spool-dir names another directory for the keys"))
+        Failure::other(format!(
+            "{failure}; use --spool-dir to choose another directory for temporary files"
+        ))
     })?;
     let mut written = Written { file, versioned_keys: 0, last_write_ms: 0 };
     let (source, header) = match target {

@@ -8,8 +8,9 @@ use crate::settings::layers::truth;
 const REDIS_PORT: u16 = 6379;
 const ETCD_PORT: u16 = 2379;
 
-pub(super) const FORMS: &str = "a server is written redis://[[USER]:PASSWORD@]HOST[:PORT][/DB], \
-    with TLS rediss://, or etcd:// or etcds://";
+pub(super) const FORMS: &str = "a server URL has the form \
+                                redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]. Use rediss:// for \
+                                TLS, and etcd:// or etcds:// for etcd";
 const ESCAPES: &str = "in a password, write ? as %3F, @ as %40, & as %26 and # as %23";
 
 /// Options with which clients check a certificate less, or not at all.
@@ -51,27 +52,35 @@ impl Url {
             "redis" | "valkey" | "tcp" | "etcd" => false,
             "rediss" | "valkeys" | "tls" | "redis+ssl" | "redis+tls" | "etcds" => true,
             _ if scheme.contains("sentinel") => {
-                return Err("it names sentinels: give redis://HOST:PORT of a replica that they \
-                            watch, or of its primary"
-                    .to_owned());
+                return Err(
+                    "Sentinel URLs are not supported; specify redis://HOST:PORT of a replica or \
+                     of the primary that the sentinels monitor"
+                        .to_owned(),
+                );
             }
             _ if scheme.contains("unix") || scheme.contains("socket") => {
-                return Err("a Unix socket can't be read: give redis://HOST:PORT, or the \
-                            server's RDB file"
-                    .to_owned());
+                return Err(
+                    "Unix sockets are not supported; specify redis://HOST:PORT, or the server's \
+                     RDB file"
+                        .to_owned(),
+                );
             }
             _ => return Err(FORMS.to_owned()),
         };
         let is_etcd = scheme.starts_with("etcd");
         let (login, rest) = rest.trim().rsplit_once('@').unwrap_or(("", rest.trim()));
         if is_server_with_option(login) {
-            return Err(format!("it is unclear where its host is: {ESCAPES}"));
+            return Err(format!("the host in the URL is ambiguous; {ESCAPES}"));
         }
         let (place, more) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
         if place.is_empty() || place.starts_with(':') || place.contains([',', ';']) {
-            return Err(format!("it must name one host: {FORMS}"));
+            return Err(format!("the URL must contain exactly one host; {FORMS}"));
         } else if is_etcd && !["", "/"].contains(&more) {
-            return Err("all keys of etcd are copied: leave out what follows the port".to_owned());
+            return Err(
+                "an import from etcd always copies all keys; remove everything after the port \
+                 from the URL"
+                    .to_owned(),
+            );
         }
         let (host, port) = address::split(place)?;
         let port = port.unwrap_or(if is_etcd { ETCD_PORT } else { REDIS_PORT });
@@ -92,18 +101,22 @@ impl Url {
         match fragment {
             "" => {}
             "insecure" => self.checks.push("#insecure".to_owned()),
-            _ => return Err(format!("it has a # after the host: {ESCAPES}")),
+            _ => return Err(format!("the URL contains a # after the host; {ESCAPES}")),
         }
         let (path, query) = more.split_once('?').unwrap_or((more, ""));
         self.db = database(path.trim_matches('/'))?;
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.[]".contains(c);
             let option = option.split_once('=').filter(|(name, _)| name.chars().all(is_plain));
-            let (name, value) = option.ok_or(format!("an option is not NAME=VALUE: {ESCAPES}"))?;
+            let (name, value) =
+                option.ok_or(format!("a URL option is not of the form NAME=VALUE; {ESCAPES}"))?;
             self.option(name, &unescaped(&value.replace('+', " "))?)?;
         }
         if !self.has_tls && [&self.ca, &self.certificate, &self.key].iter().any(|it| it.is_some()) {
-            return Err("it names files for TLS, so it must begin with rediss://".to_owned());
+            return Err(
+                "the URL specifies TLS certificate or key files, so it must begin with rediss://"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -116,9 +129,14 @@ impl Url {
             "db" | "database" => agree(&mut self.db, database(value)?, "databases")?,
             "user" | "username" => agree(&mut self.user, text, "users")?,
             "password" | "auth" => agree(&mut self.password, text, "passwords")?,
-            "ssl" | "tls" => match truth(value).map_err(|why| format!("its {name}: {why}"))? {
+            "ssl" | "tls" => match truth(value)
+                .map_err(|why| format!("the URL option {name} is invalid: {why}"))?
+            {
                 false if self.has_tls => {
-                    return Err(format!("it both asks for TLS and turns it off: leave out {name}"));
+                    return Err(format!(
+                        "the URL enables TLS, but its option {name} turns it off; remove that \
+                         option"
+                    ));
                 }
                 has_tls => self.has_tls = has_tls,
             },
@@ -129,9 +147,9 @@ impl Url {
             // It may ask for more than the import would check without it.
             word if word.contains("ssl") || word.contains("tls") => {
                 return Err(format!(
-                    "its option {name} for TLS is not known: leave it out. With rediss://, \
-                     --source-tls-ca, --source-tls-name, --source-tls-cert and --source-tls-key \
-                     set up TLS"
+                    "the TLS option {name} in the URL is not known; remove it. Configure TLS with \
+                     rediss:// and the flags --source-tls-ca, --source-tls-name, \
+                     --source-tls-cert and --source-tls-key"
                 ));
             }
             _ => self.ignored.push(name.to_owned()),
@@ -149,19 +167,23 @@ fn is_server_with_option(login: &str) -> bool {
 
 fn agree<T: PartialEq>(known: &mut Option<T>, new: Option<T>, what: &str) -> Result<(), String> {
     if known.is_some() && new.is_some() && *known != new {
-        return Err(format!("it names two {what}: leave out one"));
+        return Err(format!("the URL specifies two {what}; remove one of them"));
     }
     *known = known.take().or(new);
     Ok(())
 }
 
 fn database(text: &str) -> Result<Option<u64>, String> {
-    let wrong = |_| format!("its database must be a number: {FORMS}");
+    let wrong = |_| format!("the database in the URL must be a number; {FORMS}");
     (!text.is_empty()).then(|| text.parse().map_err(wrong)).transpose()
 }
 
 fn unescaped(text: &str) -> Result<String, String> {
-    let wrong = || "write a % in a user, a password or an option as %25".to_owned();
+    let wrong = || {
+        "invalid percent-encoding in the URL; write a literal % in a user name, password or \
+         option as %25"
+            .to_owned()
+    };
     let mut parts = text.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {
@@ -233,7 +255,7 @@ mod tests {
             ("redis://h?ssl_ca_certs=ca.pem", "rediss://"),
             ("redis-sentinel://:secret@h/0#master", "a replica"),
             ("unix://:secret@/run/redis.sock", "Unix socket"),
-            ("etcd://h/0", "leave out"),
+            ("etcd://h/0", "after the port"),
         ] {
             let said = parsed(text).unwrap_err();
             assert!(said.contains(why) && !said.contains("secret"), "{text}: {said}");

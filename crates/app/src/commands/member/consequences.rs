@@ -43,7 +43,7 @@ pub(super) async fn of(
     let votes = voting_shards(listed, &member["id"]);
     if !votes.is_empty() {
         let names = name_groups(&votes, items(&listed["shards"]).count());
-        lines.push(format!("It holds a voting copy of {names}."));
+        lines.push(format!("{id} holds a voting replica of {names}."));
     }
     let safeguard = if layers.is_on("force")? {
         "With --force, the cluster may lose its majority and stop serving requests."

@@ -36,7 +36,9 @@ pub(super) fn unmet(view: &Value) -> Vec<String> {
 pub(super) fn check_flags(layers: &Layers) -> Result<bool, Failure> {
     let changes = MemberPolicy::SETTINGS.iter().any(|name| layers.get(name).is_some());
     if changes && layers.is_on("remove")? {
-        return Err(Failure::usage("--remove takes the whole policy away: give it alone"));
+        return Err(Failure::usage(
+            "--remove deletes the whole member policy, and cannot be combined with policy settings",
+        ));
     }
     with_flags(MemberPolicy::default(), layers).map(|_| changes)
 }
@@ -62,7 +64,9 @@ pub(super) async fn run(
     let mut view = ask("GET /v1/cluster/members", Value::Null).await?;
     if check_flags(layers)? {
         let old = of(&view).or_else(|| layers.get("voters").map(|_| MemberPolicy::default()));
-        let old = old.ok_or_else(|| Failure::usage("there is no policy yet: give --voters"))?;
+        let old = old.ok_or_else(|| {
+            Failure::usage("the cluster has no member policy yet; pass --voters to create one")
+        })?;
         let new = with_flags(old, layers)?;
         new.check().map_err(Failure::usage)?;
         ask("PUT /v1/cluster/policy", json!(PolicyView::from(&new))).await?;

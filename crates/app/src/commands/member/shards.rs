@@ -81,7 +81,9 @@ pub(super) async fn empty(
             return Ok(());
         }
         if !root.is_null() && was_leaving {
-            return Err(Failure::other("its removal was taken back by `quorate member promote`"));
+            return Err(Failure::other(
+                "the removal of the member was cancelled by `quorate member promote`",
+            ));
         }
         if !root.is_null() || env.clock.now() > deadline {
             return Err(Failure::unanswered(why));
@@ -109,7 +111,7 @@ pub(super) async fn wait(
             return Ok(());
         }
         let done = all - lagging.len();
-        progress.show_with(|| format!("{name}: {done} of {all} shards have followed"));
+        progress.show_with(|| format!("{name}: {done} of {all} shards have applied the change"));
         // Only the member itself knows how far it has got with the data of a shard.
         let own = ask_member(env, server, &member, SHARDS).await;
         let own =
@@ -125,11 +127,12 @@ pub(super) async fn wait(
         }
         if env.clock.now().since(moved_at) > STALLED {
             let known =
-                if all == 0 { "no member answers".to_owned() } else { format!("{done} of {all}") };
+                if all == 0 { "no member responds".to_owned() } else { format!("{done} of {all}") };
             return Err(Failure::Other(format!(
-                "the change is made in the root, but not all shards have followed ({known}), and \
-                 nothing has moved for {}. They do when they have a majority and {name} has caught \
-                 up. Stop no node until `quorate shard list` shows that",
+                "the root group has applied the membership change, but not all shards have \
+                 ({known}), and there has been no progress for {}. A shard applies the change \
+                 once it has a majority and {name} has caught up. Do not stop any node until \
+                 `quorate shard list` shows the change in every shard",
                 duration::rounded(STALLED)
             )));
         }

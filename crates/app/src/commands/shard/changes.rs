@@ -89,13 +89,16 @@ impl Watch<'_> {
             }
             if clock.now().since(moved_at) > STALLED {
                 let why = match waits_for {
-                    _ if changes.is_null() => "no member answers, or none leads".to_owned(),
+                    _ if changes.is_null() => {
+                        "no member responds, or the cluster has no leader".to_owned()
+                    }
                     Some(why) => why,
                     None => line(changes),
                 };
                 return Err(Failure::Other(format!(
-                    "nothing has moved for {}: {why}. The change is still ordered, and goes on \
-                     when it can: see `quorate shard list`",
+                    "the operation has made no progress for {}: {why}. The operation is still \
+                     pending, and continues automatically when possible; check it with `quorate \
+                     shard list`",
                     duration::rounded(STALLED)
                 )));
             }
@@ -123,7 +126,11 @@ pub(crate) fn line(changes: &Value) -> String {
     }
     let leaving = |it: &&Value| items(&changes["leaving"]).any(|id| *id == it["id"]);
     for it in items(&changes["machines"]).filter(leaving) {
-        parts.push(format!("{} still has {}", it["id"].as_str().unwrap_or_default(), it["shards"]));
+        parts.push(format!(
+            "replicas left on {}: {}",
+            it["id"].as_str().unwrap_or_default(),
+            it["shards"]
+        ));
     }
     let arriving = items(&changes["machines"]).filter_map(|it| it["arriving_bytes"].as_u64()).sum();
     if arriving > 0 {
@@ -146,6 +153,10 @@ mod tests {
         changes["moves"] = json!([{}, {}]);
         changes["leaving"] = json!(["n2"]);
         changes["machines"] = json!([{ "id": "n2", "shards": 3, "arriving_bytes": 0 }]);
-        assert!(line(&changes).ends_with("; 2 moves left; n2 still has 3"), "{}", line(&changes));
+        assert!(
+            line(&changes).ends_with("; 2 moves left; replicas left on n2: 3"),
+            "{}",
+            line(&changes)
+        );
     }
 }

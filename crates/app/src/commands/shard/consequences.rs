@@ -138,11 +138,16 @@ pub(super) async fn of_balance(watch: &mut Watch<'_>) -> Result<Vec<String>, Fai
 pub(super) fn of_adoption(before: &Value) -> Result<Vec<String>, Failure> {
     let split = &before["split"];
     let Some(slots) = split["slots"].as_str() else {
-        return Err(Failure::other("no split is in progress, so there are no slots to give back"));
+        return Err(Failure::other(
+            "no split is in progress, so there are no slots to return to a parent shard",
+        ));
     };
     let nodes = Vec::from_iter(items(&split["machines"]).filter_map(Value::as_str)).join(", ");
     Ok(vec![
-        format!("Shard {} is abandoned, and gives the slots {slots} back.", split["child"]),
+        format!(
+            "Shard {} is abandoned, and the slots {slots} return to their previous owner.",
+            split["child"]
+        ),
         "This can't be undone: every write that the shard has accepted is lost.".to_owned(),
         format!("A majority of {nodes} must be permanently lost, and must never be started again."),
     ])

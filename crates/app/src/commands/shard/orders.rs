@@ -22,12 +22,13 @@ use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, tls, tool};
 
-const ADOPTION: &str = "this gives the slots of the split under way back to the shard that had \
-    them, and loses whatever the new shard has accepted. If a majority of its machines is lost for \
-    good, say --yes. They must never be started again";
+const ADOPTION: &str = "this command abandons the split in progress and returns its slots to \
+                        their previous owner. All writes that the new shard has accepted are \
+                        lost. Pass --yes only if a majority of the new shard's nodes is \
+                        permanently lost, and never start those nodes again";
 
-const CANCELLED: &str = "the split was cancelled: by an operator, or because one of its machines \
-    was lost or had to leave";
+const CANCELLED: &str = "the split was cancelled, either by an operator or because a \
+                         participating node failed or had to leave";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Order {
@@ -42,7 +43,7 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
     Ok(match layers.table.name {
         "shard grow" => {
             let number = |text: &str| settings::number(text, 1..=SHARDS_MAX as u64);
-            let shards = layers.require("number", number, "say how many shards there should be")?;
+            let shards = layers.require("number", number, "specify the target number of shards")?;
             Order::Grow { shards, force: layers.is_on("force")? }
         }
         "shard split" => match (layers.parse("slots", str::parse)?, layers.get("key")) {
@@ -51,7 +52,7 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
                 let own = slot(key.text.as_bytes());
                 Order::Split(Slots::all().filter(|slot| slot == own))
             }
-            _ => return Err(Failure::usage("give either --slots or --key")),
+            _ => return Err(Failure::usage("specify exactly one of --slots and --key")),
         },
         "shard balance" => Order::Balance { dry_run: layers.is_on("dry-run")? },
         "shard cancel" => Order::Cancel,
@@ -172,7 +173,7 @@ async fn grow(
         now = count(&watch.until(is_over).await?);
         if now < shards {
             return Err(Failure::Other(format!(
-                "an operator has cancelled it or asked for fewer shards, and {}",
+                "an operator cancelled the operation or requested fewer shards; {}",
                 has(now)
             )));
         }
@@ -203,9 +204,10 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
         watch.until(|it| items(&it["moves"]).next().is_none()).await?;
         if let missing @ 1.. = unmade(planned, &watch.view("GET /v1/cluster/shards").await) {
             return Err(Failure::Other(format!(
-                "not all moves were made: {missing} cancelled, replaced by a later balance, or \
-                 dropped because a machine had no room or has gone. `quorate shard balance` plans \
-                 anew"
+                "the balance is incomplete: {missing} of the planned replica moves were \
+                 cancelled, superseded by a later balance, or dropped because a node had \
+                 insufficient capacity or was lost. Run `quorate shard balance` again to create a \
+                 new plan"
             )));
         }
     }
@@ -238,10 +240,13 @@ async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
     let changes = &watch.until(|_| true).await?;
     let mut done = vec![format!("it is stopped, and {}", has(count(changes)))];
     if let Some(child) = changes.pointer("/split/child") {
-        done.push(format!("shard {child} has got its slots, so that split goes on"));
+        done.push(format!("shard {child} already owns its slots, so that split continues"));
     }
     if items(&changes["moves"]).next().is_some() {
-        done.push("the moves that have given a vote, or can't be avoided, go on".to_owned());
+        done.push(
+            "moves continue if they are required or their new replica is already a voter"
+                .to_owned(),
+        );
     }
     Ok(json!({ "done": done.join("; "), "shards": count(changes) }))
 }

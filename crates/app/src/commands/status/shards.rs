@@ -31,8 +31,8 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
         keys => format!("{keys} keys"),
     };
     let sums = format!(
-        "Leader and follower are roles in the root. The shards have {keys}, and take {memory} of \
-         memory and {disk} of disk for one copy:"
+        "The roles above refer to the root group. The shards have {keys}, and use {memory} of \
+         memory and {disk} of disk, counting one replica of each shard:"
     );
     let mut lines = vec![String::new(), sums, String::new()];
     lines.extend(table::lines(&HEADINGS, &Vec::from_iter(shards.iter().map(|it| row(it)))));
@@ -92,7 +92,7 @@ pub(crate) fn leaders(reports: &[&Report]) -> Option<String> {
     let leaders = each.iter().filter(|(who, _)| who.is_some()).count();
     let many = (leaders > LEADERS_NAMED_MAX).then(|| {
         each.retain(|(who, _)| who.is_none());
-        format!("{leaders} machines lead the {} shards", shards.len())
+        format!("{leaders} nodes lead the {} shards", shards.len())
     });
     let each = each.into_iter().map(|(who, led)| who_leads(who, &name_groups(&led, shards.len())));
     let each = many.into_iter().chain(each);
@@ -130,8 +130,8 @@ pub(super) fn trouble(asked: &Report) -> Option<String> {
         let unled = Vec::from_iter(unled.map(|it| it.shard));
         (!unled.is_empty()).then(|| {
             format!(
-                "in {}, {} knows of no leader: an election is under way, or it can't reach a \
-                 majority of the voters",
+                "in {}, {} knows of no leader: an election is in progress, or the node can't \
+                 reach a majority of the voters",
                 asked.name_shards(&unled),
                 asked.id
             )

@@ -79,7 +79,7 @@ pub(crate) fn run(flags: Layer) -> Result<(), Failure> {
         layers.parse("wait", |it| duration::parse(it, Some(SECOND), Duration::ZERO..=most))?;
     let given = |name| layers.get(name).map_or("", |given| given.text);
     if given("name").is_empty() {
-        return Err(Failure::usage("NAME is empty: give the lock a name"));
+        return Err(Failure::usage("NAME is empty; specify the name of the lock"));
     }
     let mut words = given("command").split(REST_SEPARATOR);
     let mut command = Command::new(words.next().unwrap_or_default());
@@ -134,9 +134,12 @@ impl<'a> Lease<'a> {
     /// Why nothing may be done under the lock any more.
     fn loss(&self) -> Option<String> {
         if self.is_gone.get() {
-            return Some("its lease has ended, or its key was deleted".to_owned());
+            return Some(
+                "the lock's lease expired or was revoked, or the lock's key was deleted".to_owned(),
+            );
         }
-        let why = || format!("no node has renewed its lease in time{}", self.failure.borrow());
+        let why =
+            || format!("the lock's lease could not be renewed in time{}", self.failure.borrow());
         (self.left() <= self.step()).then(why)
     }
 
@@ -175,12 +178,15 @@ impl<'a> Lease<'a> {
         let line = format!("DELETE /v1/versioned/leases/{}", self.id);
         let revoking = self.cluster.ask_any(&line, &Value::Null, PATIENCE.min(self.step()));
         if let Ok(Err(why)) = timeout(self.left(), revoking).await {
-            progress::say(&format!("the lock may stay taken for {:?}: {why}", self.ttl));
+            progress::say(&format!(
+                "can't release the lock, so it may remain held for up to {:?}: {why}",
+                self.ttl
+            ));
         }
     }
 
     async fn hold(&self, command: &mut Command, wait: Option<Duration>) -> Result<(), Failure> {
-        let cannot = |error| failed(format!("can't listen for signals: {error}"));
+        let cannot = |error| failed(format!("can't install signal handlers: {error}"));
         let mut signals = Signals::catch().map_err(cannot)?;
         let interrupted =
             async { Err(Failure::Code(child::code_of(signals.next().await.as_raw()), None)) };
@@ -216,13 +222,13 @@ impl<'a> Lease<'a> {
                 while self.cluster.nodes.changes() == changes && self.loss().is_none() {
                     sleep(TICK).await;
                 }
-                Err("no answer in time".to_owned())
+                Err("the request timed out".to_owned())
             };
             let answer = first(asking, left).await;
             let is_late = deadline.is_some_and(|deadline| self.now() >= deadline);
             match answer {
                 Ok(answer) if answer.status == 409 && is_late => {
-                    let text = "somebody else holds the lock".to_owned();
+                    let text = "another client holds the lock".to_owned();
                     return Err(Failure::Code(TAKEN_CODE, Some(text)));
                 }
                 Ok(answer) if answer.status != 409 => return answer.success().map_err(lost),
@@ -233,7 +239,7 @@ impl<'a> Lease<'a> {
                 Err(why) if !is_told => {
                     is_told = true;
                     late_failures += usize::from(is_late);
-                    progress::say(&format!("{why}; asking for the lock again"));
+                    progress::say(&format!("{why}; retrying the lock request"));
                 }
                 Err(_) => late_failures += usize::from(is_late),
                 Ok(_) => {}
@@ -257,7 +263,7 @@ impl<'a> Lease<'a> {
             // Order matters: a command that is found to have ended may have run until just now.
             let code = child.code();
             if let Some(why) = self.loss().filter(|_| kill_at.is_none()) {
-                message = Some(format!("the lock was lost, and the command stopped: {why}"));
+                message = Some(format!("the lock was lost, so the command was stopped: {why}"));
                 if matches!(code, Ok(None)) {
                     child.send(Signal::TERM);
                 }

@@ -92,8 +92,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let hint = async {
         if is_only_in_redis(&cluster, (key, is_prefix), &may_hint).await == Some(true) {
             progress::say(
-                "only Redis' keys have one of that name, and their changes are not shown here. \
-                 `quorate set --versioned` writes a key that can be watched",
+                "a matching Redis key exists, but this command watches only versioned keys. Use \
+                 `quorate set --versioned` to write a key that can be watched",
             );
         }
         pending().await
@@ -142,7 +142,7 @@ impl Watch<'_> {
                 continue;
             };
             if *failures == 0 {
-                progress::say(&format!("{}; connecting again", shown::text(why.as_bytes())));
+                progress::say(&format!("{}; reconnecting", shown::text(why.as_bytes())));
             }
             *failures += 1;
             sleep(if *failures > cluster.nodes.addrs().len() { ROUND_PAUSE } else { PAUSE }).await;
@@ -180,7 +180,11 @@ impl Watch<'_> {
             b"change" | b"progress" => {}
             b"ended" => return Err(End::Broken(text(data, "reason").map_err(End::Broken)?.into())),
             // The next request is refused, with the reason.
-            b"compacted" => return Err(End::Broken("the watch has fallen behind".to_owned())),
+            b"compacted" => {
+                return Err(End::Broken(
+                    "the watch has fallen behind, and its next revision was compacted".to_owned(),
+                ));
+            }
             _ => return Ok(()),
         }
         let revision = text(data, "revision").map_err(End::Broken)?;
@@ -222,7 +226,10 @@ async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
     in_time(reader.take(PROBLEM_BYTES_MAX).read_to_end(&mut answer)).await??;
     let answer = http::read(&answer).map_err(io::Error::other)?;
     let may_pass = answer.status >= 500;
-    let why = answer.success().err().unwrap_or_else(|| "the answer is no stream".to_owned());
+    let why = answer
+        .success()
+        .err()
+        .unwrap_or_else(|| "the node's response is not an event stream".to_owned());
     Ok(if may_pass { End::Broken(why) } else { End::Over(Err(Failure::other(why))) })
 }
 
@@ -232,19 +239,21 @@ async fn read_line(reader: &mut Reader) -> io::Result<Vec<u8>> {
     while !line.ends_with(b"\n") {
         let arrived = in_time(reader.fill_buf()).await??;
         let Some(part) = arrived.split_inclusive(|byte| *byte == b'\n').next() else {
-            return Err(io::Error::other("it has closed the connection"));
+            return Err(io::Error::other("the node closed the connection"));
         };
         line.extend_from_slice(part);
         let taken = part.len();
         reader.consume(taken);
         if line.len() > LINE_BYTES_MAX {
-            return Err(io::Error::other("a revision has more than 1 GiB; watch fewer keys"));
+            return Err(io::Error::other(
+                "the changes of a single revision exceed 1 GiB; watch fewer keys",
+            ));
         }
     }
     Ok(line)
 }
 
 async fn in_time<T>(work: impl Future<Output = T>) -> io::Result<T> {
-    let late = |_| io::Error::other(format!("nothing has come for {SILENCE_MAX:?}"));
+    let late = |_| io::Error::other(format!("the node has sent no data for {SILENCE_MAX:?}"));
     timeout(SILENCE_MAX, work).await.map_err(late)
 }

@@ -47,7 +47,7 @@ impl Cached {
         }
         let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
         if output.get("Version").is_some_and(|version| version != "1") {
-            return Err("prints another Version than 1".to_owned());
+            return Err("prints an unsupported Version; only Version 1 is supported".to_owned());
         }
         let keys = super::keys_in(&output)?.ok_or("prints no AccessKeyId and SecretAccessKey")?;
         // With a time in an unknown form, the keys serve until the server refuses them.
@@ -74,7 +74,7 @@ pub(super) fn run(command: &str, patience: Duration) -> Result<Sections, String>
     let (program, arguments) = words.split_first().ok_or("is empty")?;
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped());
-    let unstarted = |error| format!("can't be started: {error}; give the program's full path");
+    let unstarted = |error| format!("can't be started: {error}; specify the program's full path");
     let mut running = Running(command.spawn().map_err(unstarted)?);
     let (output, (sender, read)) = (running.0.stdout.take(), mpsc::channel());
     let reader = std::thread::Builder::new().name("backup-keys".to_owned());
@@ -83,7 +83,11 @@ pub(super) fn run(command: &str, patience: Duration) -> Result<Sections, String>
         .map_err(unstarted)?;
     let began = Instant::now();
     while began.elapsed() < patience {
-        match running.0.try_wait().map_err(|error| format!("is lost: {error}"))? {
+        match running
+            .0
+            .try_wait()
+            .map_err(|error| format!("has an unknown exit status: {error}"))?
+        {
             Some(status) if !status.success() => return Err(format!("has failed ({status})")),
             Some(_) => match read.try_recv() {
                 Ok(read) => return read.map_err(|why| format!("prints no credentials: {why}")),
@@ -94,7 +98,7 @@ pub(super) fn run(command: &str, patience: Duration) -> Result<Sections, String>
         }
         std::thread::sleep(LOOKED_AT_EVERY);
     }
-    Err(format!("has not ended within {} s", patience.as_secs()))
+    Err(format!("timed out after {} s", patience.as_secs()))
 }
 
 /// Splits as a shell does, and expands nothing. `None` if a quote is not closed.

@@ -162,14 +162,14 @@ fn what_can_not_be_used_is_refused_with_the_way_out_and_without_secrets() {
         "credential_process = env AWS_PROFILE=sso aws configure export-credentials",
     );
     refused(profile("role"), &[], "has role_arn");
-    refused(profile("url"), &[], "config is wrong: it must be https://");
-    refused(profile("typo"), &IN_VARIABLES, "s3-profile chooses another: role, sso, url");
+    refused(profile("url"), &[], "config is invalid: it must be https://");
+    refused(profile("typo"), &IN_VARIABLES, "select another profile: role, sso, url");
     refused(Options::default(), &IN_VARIABLES[..1], "no secret access key");
-    refused(home.file(format!("[1_Admin]\n{KEYS}")), &[], "chooses another: 1_Admin");
-    refused(home.file("s/+="), &[], "must be like ~/.aws/credentials");
-    refused(home.file("{\"SecretAccessKey\": \"s/+=\""), &[], "JSON is wrong");
-    refused(home.file("export AWS_ACCESS_KEY_ID=K AWS_SECRET_ACCESS_KEY=s/+="), &[], "a blank");
-    refused(home.file("Access key ID,Secret access key\nK,s/+=\nL,s/+="), &[], "one row");
+    refused(home.file(format!("[1_Admin]\n{KEYS}")), &[], "select another profile: 1_Admin");
+    refused(home.file("s/+="), &[], "the format of ~/.aws/credentials");
+    refused(home.file("{\"SecretAccessKey\": \"s/+=\""), &[], "invalid JSON");
+    refused(home.file("export AWS_ACCESS_KEY_ID=K AWS_SECRET_ACCESS_KEY=s/+="), &[], "whitespace");
+    refused(home.file("Access key ID,Secret access key\nK,s/+=\nL,s/+="), &[], "one data row");
     let text = Home::with("", "").key(Options::default(), &[]).unwrap_err();
     assert!(text.contains("or AWS_ACCESS_KEY_ID"), "{text}");
 }
@@ -214,7 +214,7 @@ fn a_program_is_asked_again_when_its_keys_expire_or_are_refused() {
         ("false s/+=", "has failed"),
         ("/no/such s/+=", "can't be started"),
         ("echo s/+=", "prints no AccessKeyId"),
-        (r#"echo '{"Version": 2}'"#, "another Version"),
+        (r#"echo '{"Version": 2}'"#, "unsupported Version"),
         ("echo 's/+=", "not closed"),
     ] {
         home.write(".aws/config", format!("[default]\ncredential_process = {command}"));
@@ -223,7 +223,7 @@ fn a_program_is_asked_again_when_its_keys_expire_or_are_refused() {
         assert!(text.contains(why) && !text.contains("s/+="), "{text}");
     }
     let hung = process::run("sleep 1000", Duration::from_millis(20));
-    assert!(hung.is_err_and(|why| why.contains("has not ended")));
+    assert!(hung.is_err_and(|why| why.contains("timed out")));
     let words = process::words(r#" a\ b  '' "c \"d\e"'f\' $g"#).unwrap();
     assert_eq!(words, ["a b", "", r#"c "d\ef\"#, "$g"]);
 }

@@ -105,7 +105,7 @@ impl Written<'_> {
         };
         let all = self.words();
         let mut words = Vec::from_iter(all.iter().copied().take(WORDS_MAX).map(cut));
-        words.extend((all.len() > WORDS_MAX).then(|| format!("... ({} in all)", all.len())));
+        words.extend((all.len() > WORDS_MAX).then(|| format!("... ({} in total)", all.len())));
         let within = match self.logged.within {
             Within::Script => Some("a script"),
             Within::Transaction => Some("MULTI"),
@@ -152,8 +152,9 @@ impl Filter {
             let is_known = all.filter(is_logged).any(|spec| is_called(spec, name));
             is_known.then(|| name.to_owned()).ok_or_else(|| {
                 format!(
-                    "no write is logged as {name:?}. Reads are not logged, and of a script or \
-                     SORT only the writes that it has made: --key finds those"
+                    "no write is logged as {name:?}. Read commands are not logged. Scripts and \
+                     SORT are logged as the individual writes that they perform; use --key to \
+                     find those writes"
                 )
             })
         };
