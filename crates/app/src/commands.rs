@@ -1,4 +1,5 @@
-//! The commands that ask a cluster, or look at the directory of a stopped node.
+//! Implements the subcommands that connect to a cluster, read backups, or operate on the data
+//! directory of a stopped node.
 
 pub(crate) mod backup;
 pub(crate) mod config;

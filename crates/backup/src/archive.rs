@@ -1,4 +1,5 @@
-//! The archive: the committed log in files beside the backups (`docs/decisions/0065`).
+//! Manages the log archive, which stores committed Raft log entries next to the backups for
+//! point-in-time recovery (`docs/decisions/0065`).
 //!
 //! ```text
 //!   backups      B                 B                  B              B
@@ -6,13 +7,14 @@
 //!   spans        [====================]               [===================]
 //! ```
 //!
-//! `upload` stores files for a node, and `upkeep` removes them. `state` builds the state at a
-//! target, `verify` replays everything, and `spans` says what can be restored. All go by the names
-//! of the files, which `listing` reads a page at a time.
+//! `upload` stores a node's archive files, and `upkeep` removes expired files. `state` rebuilds the
+//! state at a restore target, `verify` replays the whole archive, and `spans` computes the
+//! restorable time ranges. These modules find files by name, using the paginated reads in
+//! `listing`.
 //!
-//! Each Raft `group` has such an archive in the same location, and a part in each backup. An
-//! unsharded cluster has one group, the root. A shard that a split has created since the backup
-//! begins with its parent's state: see `forks`.
+//! Each Raft `group` has its own archive in the same location, and its own section in each backup.
+//! An unsharded cluster has only the root group. If a split created a shard after the backup, the
+//! shard's replay starts from its parent's state; see `forks`.
 
 mod clock;
 mod ends;

@@ -1,4 +1,5 @@
-//! A place that keeps files under flat names: a directory, or a prefix in a bucket.
+//! Defines the interface to a backup location, which stores files in a flat namespace: a directory,
+//! or a prefix in an S3 bucket.
 
 use std::fmt::{Debug, Display};
 use std::io::{self, Read, Write};

@@ -1,4 +1,4 @@
-//! A directory as a destination.
+//! Implements a backup location in a local or mounted directory.
 
 use std::collections::BinaryHeap;
 use std::fs::{self, DirBuilder, OpenOptions};

@@ -1,7 +1,7 @@
-//! Encrypts files in age's format (`docs/decisions/0066`): one at a time, or all that pass to and
-//! from a destination.
+//! Encrypts and decrypts files in the age format (`docs/decisions/0066`), either individually or
+//! through a wrapper around a backup location.
 //!
-//! Errors about a file's keys or bytes are a [`BackupError`] inside an [`io::Error`].
+//! A wrong key or damaged content is reported as a [`BackupError`] inside an [`io::Error`].
 
 mod keys;
 #[cfg(test)]

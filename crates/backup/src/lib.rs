@@ -1,8 +1,9 @@
-//! Backups on a schedule, and the directories and S3 buckets that keep them
-//! (`docs/decisions/0041`), and the archive of the log beside them (`docs/decisions/0065`).
+//! Creates scheduled backups, and stores them in directories or S3 buckets (`docs/decisions/0041`).
+//! This crate also manages the log archive in the same location (`docs/decisions/0065`).
 //!
-//! Everything here blocks, and runs on threads of its own. It reaches a node as any client does,
-//! through a [`quorate_api::Handle`], so a destination that hangs can't stop the node.
+//! All I/O is blocking and runs on dedicated threads. The threads access the node like any other
+//! client, through a [`quorate_api::Handle`], so an unresponsive backup location cannot block the
+//! node.
 
 pub mod archive;
 mod destination;

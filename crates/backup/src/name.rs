@@ -1,7 +1,9 @@
-//! The names of scheduled backups: `quorate-<cluster>-20260131T230000Z-<index>.qbk`, with
-//! `.partial` after it until the file is verified. A backup that an operator has made ends with
-//! `.manual.qbk` instead, so the retention of no version counts or removes it. With shards, their
-//! number follows the index: `-4shards`.
+//! Formats and parses the file names of backups.
+//!
+//! A scheduled backup is named `quorate-<cluster>-20260131T230000Z-<index>.qbk`, and has the
+//! additional suffix `.partial` until it is verified. A manual backup ends with `.manual.qbk`
+//! instead, so retention ignores the file in every Quorate version. For a sharded cluster, the
+//! number of shards follows the index, as in `-4shards`.
 
 use std::fmt;
 

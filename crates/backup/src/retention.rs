@@ -1,4 +1,4 @@
-//! Which files of a cluster are removed from a destination.
+//! Applies the retention policy, which determines the backups to delete from a backup location.
 
 mod losses;
 mod periods;

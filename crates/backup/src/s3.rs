@@ -1,4 +1,4 @@
-//! A prefix in an S3 bucket as a destination.
+//! Implements a backup location under a prefix in an S3 bucket.
 
 mod client;
 mod credentials;

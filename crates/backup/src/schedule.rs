@@ -1,8 +1,10 @@
-//! The thread that makes a member's scheduled backups, and agrees with the others on who does.
+//! Runs the scheduler thread, which creates scheduled backups and coordinates with the other
+//! members so that one member creates each backup.
 //!
-//! A member writes its name into the replicated record by a compare-and-set, and renews it while it
-//! works. If the record stays unchanged for too long, another member replaces it. This thread never
-//! touches the destination, so it goes on renewing, or gives up, when that hangs.
+//! A member claims a backup by writing its name to the replicated backup record with a
+//! compare-and-set, and renews the claim while it works. If the record stays unchanged for too
+//! long, another member takes over. The scheduler thread never accesses the backup location itself,
+//! so it can still renew or release the claim when the location hangs.
 
 mod record;
 #[cfg(test)]

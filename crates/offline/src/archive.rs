@@ -1,5 +1,5 @@
-//! Brings the state of a backup to a later entry, with the entries of an archive. It knows no
-//! files: the crate `backup` finds them, and compares their digests.
+//! Applies archived log entries to the state of a backup. The `backup` crate is responsible for
+//! finding the archive files and comparing their digests.
 
 use std::io::{self, Read, Write};
 use std::path::Path;

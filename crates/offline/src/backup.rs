@@ -1,11 +1,12 @@
-//! How a backup becomes a cluster: of one node, to which others are added as to any.
+//! Verifies backups, and restores a backup as a new single-node cluster that other nodes can join.
 //!
-//! The new cluster has an id of its own, members of its own, and revisions far above any that the
-//! old one may have given since: an ETag, a WATCH or a fencing token from a write that the backup
-//! does not hold is never equal to one from after.
+//! The new cluster has a new ID and membership. Its revisions start far above any revision that the
+//! old cluster may have issued after the backup, so an ETag, a WATCH or a fencing token from a lost
+//! write never matches a write in the new cluster.
 //!
-//! With shards, all groups go on from the same index. So the new root is later than any root from
-//! which a shard has copied users and functions, and each shard takes its copy.
+//! In a sharded cluster, all Raft groups continue from the same log index. The new root group is
+//! therefore newer than any root state from which a shard has copied users and functions, so every
+//! shard accepts updates from the new root group.
 
 use std::io::Read;
 use std::ops::ControlFlow;

@@ -1,5 +1,4 @@
-//! A log that begins after a snapshot: of a cluster that is restored from a backup or recovered
-//! from a disk.
+//! Creates the empty Raft log that follows the initial snapshot of a restored or recovered cluster.
 
 use std::future::poll_fn;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Describes the directory of a stopped node for an operator. It uses the same code as a start, but
-//! through an overlay, so repairs happen in memory and nothing is written.
+//! Describes the data directory of a stopped node for an operator. The directory is opened with the
+//! normal startup code through an in-memory overlay, so startup repairs never reach the disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! Tools for the data directory of a node that has stopped.
+//! Provides tools that operate on the data directory of a stopped node.
 //!
-//! `inspect` shows what is in it, `recover` makes a new cluster of what one survivor has, and
-//! `backup` makes one of a backup. They read with the code that a start uses, through an overlay:
-//! looking changes nothing. `archive` brings a backup to a later entry.
+//! `inspect` shows the directory's contents, `recover` creates a new cluster from one surviving
+//! node, and `backup` creates a new cluster from a backup. `archive` applies archived log entries
+//! to a backup. The tools read a directory with the normal startup code through an in-memory
+//! overlay, so reading never modifies the directory.
 
 pub mod archive;
 pub mod backup;

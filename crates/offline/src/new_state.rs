@@ -1,6 +1,5 @@
-//! Writes the first state of a cluster that is restored from a backup or recovered from a disk,
-//! where a start will find it. The memory engine gets a snapshot file, and the disk engine a sealed
-//! state.
+//! Writes the initial state of a restored or recovered cluster, which the node loads at startup.
+//! The state is a snapshot file for the memory engine, and a sealed state for the disk engine.
 
 use std::path::Path;
 use std::sync::Arc;

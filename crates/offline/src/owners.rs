@@ -1,4 +1,5 @@
-//! Checks that the states of a root and its shards give each slot to exactly one of them.
+//! Verifies that every hash slot is owned by exactly one Raft group in the stored states of the
+//! root group and the shards.
 
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_node::directory::Machine;

@@ -1,21 +1,20 @@
-//! Recovery from the loss of a majority: one survivor's directory becomes a new cluster of one.
+//! Recovers from the loss of a majority by turning the data directory of one surviving node into a
+//! new single-node cluster.
 //!
-//! Everything that the survivor has is kept, entries of which it does not know whether they were
-//! committed included: some may have been acknowledged, and those that were not are writes of which
-//! clients heard nothing certain. What other members had beyond its last entry is lost, and nobody
-//! can tell what it was. So that whoever saw it can tell:
+//! The recovery keeps the survivor's entire log, including entries that are not known to be
+//! committed. Some of those writes may have been acknowledged, and for the others, clients received
+//! no definite result. Later entries that only other members stored are lost, and cannot be
+//! identified. Two measures protect nodes and clients that saw the lost entries.
 //!
-//! - the cluster gets a new id: members of the old one, should they come back, are refused and
-//!   refuse;
-//! - revisions jump far beyond any that may have been given: a WATCH, an ETag or a fencing token
-//!   from before is never equal to one from after, and never above it.
+//! First, the cluster gets a new ID, so old and new members reject each other. Second, revisions
+//! jump far beyond any revision that the old cluster may have issued, so a WATCH, an ETag or a
+//! fencing token from before the recovery is always lower than one issued afterwards.
 //!
-//! After a [`take_over`] the new cluster also stops the old one, should that come back. A plain
-//! recovery stops nobody, so it may be tried on a copy.
+//! After a [`take_over`], the new cluster also stops the old cluster if it comes back. A plain
+//! recovery stops no nodes, so it is safe to try on a copy of the directory.
 //!
-//! What is in the directory is read through an overlay, so that looking changes nothing. The new
-//! state is built beside the old one and takes its place by renames, which are repeated when a
-//! crash comes between.
+//! The directory is read through an overlay, so a preview modifies nothing. The new state is built
+//! next to the old state and installed by renames, which can be resumed after a crash.
 
 mod one_shard;
 mod shards;

@@ -1,5 +1,6 @@
-//! Reads the directory of a stopped node without changing it. It uses the same code as a start, so
-//! repairs go to an overlay, and a disk engine's state is opened through links.
+//! Reads the data directory of a stopped node without modifying it. Because this uses the normal
+//! startup code, repairs are redirected to an overlay, and the disk engine's files are opened
+//! through links.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! `quorate backup`: saves the state of a cluster to a file, and makes a new cluster from such a
-//! file.
+//! Implements `quorate backup create`, `list`, `verify` and `restore`. These commands save a
+//! cluster's state to a file, inspect such files, and create a new cluster from one.
 
 mod download;
 pub(crate) mod encryption;

@@ -1,5 +1,5 @@
-//! `quorate config`: shows and changes the settings of all members. One node passes the requests
-//! on, so the others need not be reachable from here.
+//! Implements `quorate config`, which shows and changes the settings of all members. One node
+//! forwards the requests, so the client does not need direct access to the other members.
 
 mod answers;
 

@@ -1,4 +1,5 @@
-//! `quorate get`, `set` and `del`: keys of either key space, without another program.
+//! Implements `quorate get`, `set` and `del`, which access Redis keys and versioned keys without a
+//! separate client program.
 
 pub(crate) mod keys;
 pub(crate) mod leases;

@@ -1,4 +1,5 @@
-//! The file that a backup or an export is written to. It gets its name when it is complete.
+//! Writes the output file of a backup or an export. The file has a temporary name until it is
+//! complete.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};

@@ -1,8 +1,7 @@
-//! `quorate doctor`: looks for problems of a cluster and of this machine, and says what to do about
-//! them.
+//! Implements `quorate doctor`, which checks a cluster and the local host for problems and suggests
+//! fixes.
 //!
-//! It judges only what it can check itself, and says what it can't check. The rules are those of
-//! `/v1/doctor`.
+//! The command reports any check that it cannot perform. It uses the same rules as `/v1/doctor`.
 
 use std::collections::BTreeMap;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! `quorate export`: saves the state of a cluster as an RDB file, for Redis or Valkey.
+//! Implements `quorate export`, which saves a cluster's data as an RDB file for Redis or Valkey.
 
 mod servers;
 

@@ -1,5 +1,5 @@
-//! `quorate health`: asks a node whether it is alive or ready, for systems that can only run a
-//! program.
+//! Implements `quorate health`, a liveness and readiness probe for supervisors that can run a
+//! program but cannot send HTTP requests.
 
 use std::io::Write;
 use std::time::Duration;

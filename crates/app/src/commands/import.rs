@@ -1,4 +1,4 @@
-//! `quorate import`: checks the settings, runs the import, and shows its report.
+//! Implements `quorate import`: validates the settings, runs the import, and prints the report.
 
 mod backup;
 mod url;

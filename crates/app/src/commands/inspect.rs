@@ -1,4 +1,5 @@
-//! `quorate inspect`: shows the content of a stopped node's directory, without changing it.
+//! Implements `quorate inspect`, which shows the contents of a stopped node's data directory
+//! without modifying the directory.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

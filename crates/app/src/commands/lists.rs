@@ -1,4 +1,5 @@
-//! `quorate slowlog` and `quorate clients`: lists of which each member has its own part.
+//! Collects rows from all members, and groups, sorts and prints the rows for `quorate slowlog` and
+//! `quorate clients`.
 
 pub(crate) mod clients;
 pub(crate) mod slowlog;

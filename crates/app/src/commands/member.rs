@@ -1,4 +1,5 @@
-//! `quorate member ...`: shows and changes the members, through any of them.
+//! Implements the `quorate member` commands, which show and change the cluster membership. The
+//! commands can connect to any member.
 
 mod consequences;
 pub(crate) mod policy;

@@ -1,5 +1,5 @@
-//! `quorate recover`: shows the data of a surviving node and what would be lost, or makes a new
-//! cluster from it.
+//! Implements `quorate recover`, which creates a new cluster from the data of a surviving node, or
+//! previews which data such a recovery would keep and lose.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `quorate shard list`: the shards, as one member sees them.
+//! Implements `quorate shard list`, which shows one member's view of the shards.
 
 pub(crate) mod changes;
 mod consequences;

@@ -1,4 +1,5 @@
-//! `quorate completions` and `quorate man`, made from the same tables as the parser and the help.
+//! Implements `quorate completions` and `quorate man`. Their output is generated from the same flag
+//! tables as the argument parser and the help.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! `quorate status`: a cluster as one of its members sees it, as its leader sees it if that can be
-//! reached, and what each member says about itself.
+//! Implements `quorate status`. The output combines the contacted member's view of the cluster, the
+//! leader's view if the leader is reachable, and each member's own status.
 
 pub(crate) mod own;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `quorate watch` and `quorate lock`: clients of `/v1/versioned` that outlast the loss of a node.
+//! Contains `quorate watch` and `quorate lock`. Both commands use the `/v1/versioned` HTTP API, and
+//! fail over to another node if their node fails.
 
 mod child;
 pub(crate) mod lock;

@@ -1,4 +1,5 @@
-//! `quorate status --watch`: asks every member again and again, and shows one table.
+//! Implements `quorate status --watch`, which polls all members and shows their status in one
+//! table.
 
 mod plot;
 

@@ -1,13 +1,14 @@
-//! With shards: the file that says how far the archive of each group is whole. Only it can tell an
-//! idle group from one whose last files are missing.
+//! Reads and writes the watermark (`.ends`) file of a sharded cluster, which records how far each
+//! Raft group's archive is complete. Only this file distinguishes an idle group from a group whose
+//! last archive files are missing.
 //!
 //! ```text
-//! "QUORENDS" | { index u64 | time u64 } ...  the root first | MD5 of the file's name and all
-//! before
+//! "QUORENDS" | { index u64 | time u64 } ... (root group first)
+//!            | MD5 of the file name and all preceding bytes
 //! ```
 //!
-//! Several machines may replace it, and keep what is later in it. Each version stays true, so their
-//! order does not matter.
+//! Several nodes can replace the file, and each node preserves any later watermarks that it finds
+//! there. A watermark never becomes false, so the order of these writes does not matter.
 
 use std::io::{self, Read as _};
 

@@ -1,4 +1,5 @@
-//! Reads the entries of one group's archive in order, for those who search it.
+//! Iterates over the entries of one Raft group's archive in log order, for `backup log` and for
+//! resolving restore targets.
 
 use std::io;
 

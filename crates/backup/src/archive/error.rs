@@ -1,4 +1,4 @@
-//! Why an archive does not give what was asked of it.
+//! Defines the errors that occur when a log archive is read or replayed.
 
 use std::fmt;
 use std::io;

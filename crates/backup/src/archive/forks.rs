@@ -1,8 +1,8 @@
-//! Shards that a split has made after a backup. Such a shard begins with the state that its parent
-//! had at SPLIT, and its own archive begins with the next entry, FORK.
+//! Rebuilds shards that a split created after the backup. Such a shard starts with its parent's
+//! state at the SPLIT entry, and the shard's own archive starts with the next entry, FORK.
 //!
-//! The replay of the parent notes where it has split. It is repeated up to there for each child, so
-//! only one state exists at a time.
+//! The parent's replay records the position of each split. The parent is then replayed again up to
+//! that position for each child, so only one state has to exist at a time.
 
 use std::rc::Rc;
 

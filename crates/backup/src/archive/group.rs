@@ -1,4 +1,5 @@
-//! The Raft groups of a cluster, as a place has them. Each has an archive under its own cluster id.
+//! Discovers the Raft groups of a cluster from the files in a backup location. Each group has its
+//! own archive, stored under the group's own cluster ID.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

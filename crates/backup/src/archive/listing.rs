@@ -1,5 +1,5 @@
-//! What the names of a cluster's files say. There may be millions, so they are read a page at a
-//! time, and only from where they are needed.
+//! Derives the log ranges and gaps of an archive from its file names. An archive can contain
+//! millions of files, so listings are paginated and start at the required log index.
 
 use std::io;
 

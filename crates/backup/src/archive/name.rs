@@ -1,9 +1,10 @@
-//! The names of the archive's files: `archive-<cluster>-<last index>-<first index>-<time>.qar`,
-//! with `.<token>.partial` after it until the file is verified.
+//! Formats and parses the names of archive files:
+//! `archive-<cluster>-<last index>-<first index>-<time>.qar`. A file has the additional suffix
+//! `.<token>.partial` until it is verified.
 //!
-//! The last index has 20 digits and comes first, so a listing can begin at the file that has a
-//! given entry. The prefix differs from that of the backups, whose listing would otherwise pass
-//! millions of names.
+//! The last index comes first and is padded to 20 digits, so a listing can start at the file that
+//! contains a given entry. Backups use a different prefix, so that listing the backups does not
+//! scan millions of archive files.
 
 use quorate_api::backup::archive::{Point, Run};
 

@@ -1,4 +1,4 @@
-//! Reads the files of a place, and checks that each is what its name says.
+//! Reads backups and archive files, and verifies that the content of each file matches its name.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What a place can restore, by the names of its files.
+//! Computes the time ranges that a backup location can restore, mainly from the file names.
 
 use std::collections::BTreeMap;
 use std::io;

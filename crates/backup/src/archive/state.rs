@@ -1,7 +1,9 @@
-//! Builds the state at a target: the last backup before it, and the entries after that.
+//! Rebuilds the state at a restore target by loading the last backup before the target and
+//! replaying the archived entries after that backup.
 //!
-//! Only the end of a file has a digest. It covers every change before it, so the state is handed
-//! out at the target, and the replay goes on to the end of that file.
+//! An archive file records a state digest only at its end. The caller therefore receives the state
+//! at the target, and the replay continues to the end of the file to verify the digest, which
+//! covers all earlier changes.
 
 use std::io;
 use std::path::Path;

@@ -1,8 +1,10 @@
-//! The state that is wanted, and where each group stops for it.
+//! Defines the target of a point-in-time recovery, and determines where the replay of each Raft
+//! group stops.
 //!
-//! The groups have no common order but the times of their entries. So an entry of one shard means
-//! its time in the others. But the router sends some commands to several shards, where they get
-//! different times, and no part of such a mistake may be restored.
+//! Entries of different groups are ordered only by their timestamps. If the target is an entry of
+//! one shard, the other shards therefore stop at that entry's time. Commands such as FLUSHALL need
+//! special handling: they reach several shards at different times, and must be undone in all of
+//! those shards.
 
 use quorate_api::CommandId as Id;
 use quorate_api::backup::archive::Point;

@@ -1,4 +1,5 @@
-//! Mostly what follows from the names of files. The simulator and real processes test the rest.
+//! Tests the archive logic, mainly the parts that depend only on file names. The simulator and the
+//! process tests cover the rest.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};

@@ -1,4 +1,5 @@
-//! Times of entries, as people read and write them. One that is shown can be given as a target.
+//! Formats and parses the timestamps of log entries. Every printed timestamp is valid as a restore
+//! target.
 
 use jiff::Timestamp;
 use quorate_env::calendar;

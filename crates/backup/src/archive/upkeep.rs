@@ -1,5 +1,5 @@
-//! What the maker of a backup does for the archive: it removes the files that no backup needs, and
-//! finds out how far back the others reach.
+//! Maintains the archive after a scheduled backup: removes the archive files that no backup needs,
+//! and determines the earliest point that the remaining files can restore.
 
 use std::io;
 use std::iter::repeat;

@@ -1,4 +1,5 @@
-//! The threads that carry out a node's errands at the destination. They decide nothing.
+//! Runs the threads that execute a node's archive requests, such as uploads, at the backup
+//! location. The node decides what to archive; these threads only perform the I/O.
 
 use std::collections::BTreeSet;
 use std::io;

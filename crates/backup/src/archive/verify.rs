@@ -1,5 +1,5 @@
-//! Replays a whole archive. Each file must lead to its digest, and the replay must pass through the
-//! digest of each backup.
+//! Verifies an archive by replaying it. The digest of the replayed state must match the digest
+//! recorded in each archive file and in each backup.
 
 use std::collections::VecDeque;
 use std::path::Path;

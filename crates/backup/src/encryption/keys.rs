@@ -1,8 +1,8 @@
-//! The keys of backups, and the proof in each file's header that its writer had one.
+//! Parses backup encryption keys, and authenticates the writer of each encrypted file.
 //!
-//! Whoever knows the public half of a key can make a file that age decrypts. So each header has a
-//! stanza of our own, which takes the secret half to make. It depends on the file key, on which
-//! every other byte of the file depends. Other programs ignore it.
+//! Anyone who knows a public key can create a file that age decrypts. Quorate therefore adds its
+//! own stanza to the header, which can only be computed with the secret key. The stanza is bound to
+//! the file key, which protects the rest of the file. Other programs ignore the stanza.
 
 use std::collections::HashSet;
 use std::fmt;

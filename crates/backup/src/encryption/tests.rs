@@ -1,4 +1,4 @@
-//! What a reader gets of files that are whole, changed, cut, or written by somebody else.
+//! Tests the decryption of files that are intact, modified, truncated, or written by another party.
 
 use std::collections::HashSet;
 

@@ -1,8 +1,10 @@
-//! Which of the backups beyond the limits stay as daily and weekly ones.
+//! Selects the daily and weekly backups to keep among the backups that exceed the count or age
+//! limit.
 //!
-//! A period keeps its backup with the most keys, so an empty one after a FLUSHALL never replaces a
-//! good one. Sizes would not tell: flushed keys are in a backup until they are cleared. Periods
-//! without a backup do not count, so a cluster that was off for a month loses nothing.
+//! Each day or week keeps its backup with the most keys, so an empty backup after a FLUSHALL never
+//! replaces a useful one. File sizes cannot be used, because backups contain flushed keys until
+//! those keys are cleaned up. Periods without a backup are not counted, so a cluster that was shut
+//! down for a month loses no backups.
 
 use std::io;
 

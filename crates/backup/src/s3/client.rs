@@ -1,4 +1,4 @@
-//! Requests to an S3 server: signed, and repeated for as long as that can help.
+//! Signs and sends S3 requests, and retries them after transient failures.
 
 use std::fmt;
 use std::io::{self, ErrorKind};

@@ -1,5 +1,5 @@
-//! The keys that sign requests. They come from variables, a profile or its program, never from the
-//! network.
+//! Finds the credentials that sign S3 requests. Credentials come from environment variables, an AWS
+//! profile or the profile's `credential_process`; Quorate never fetches them over the network.
 
 mod process;
 

@@ -1,4 +1,5 @@
-//! One request and its answer, over a connection of their own. It may be slow, but not silent.
+//! Performs one S3 request over a dedicated HTTP connection. Slow transfers are tolerated, but a
+//! request times out if it stops making progress.
 
 use std::cell::Cell;
 use std::convert::Infallible;

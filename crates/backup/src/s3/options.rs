@@ -1,4 +1,5 @@
-//! Completes Quorate's settings for S3 from the variables and files of AWS's tools.
+//! Fills in unspecified S3 settings from the environment variables and configuration files of the
+//! AWS tools.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! The files that AWS's tools write: profiles, variables for a shell, the answers of commands, and
-//! the console's CSV. No error repeats a part of a file, which has secrets.
+//! Parses the credential formats that AWS tools produce: profiles, shell variables, command output,
+//! and the console's CSV files. Errors never quote the file, because it contains secrets.
 
 use std::collections::BTreeMap;
 use std::io::Read;

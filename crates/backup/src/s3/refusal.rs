@@ -1,4 +1,5 @@
-//! What an answer that is no success means: whether waiting can help, and what the user is told.
+//! Classifies S3 error responses to decide whether a retry can help, and builds the error message
+//! for the user.
 
 use hyper::StatusCode;
 use rusty_s3::{Credentials as Keys, Method};

@@ -1,4 +1,5 @@
-//! Where a bucket is, as users write it. No error repeats a text, which might hold a password.
+//! Parses S3 URLs, endpoints, regions and encryption settings. Errors never quote the input,
+//! because it could contain a password.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! The answers that a healthy server does not give. `tests/processes` has a real one.
+//! Tests how the S3 client handles errors and malformed responses. The tests in `tests/processes`
+//! use a real S3 server.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! Objects of any size, written and read in parts. One part is in memory at a time.
+//! Uploads and downloads S3 objects in parts, keeping only one part in memory at a time.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,5 @@
-//! Reads and changes the replicated record of backups, and follows the cluster's clock.
+//! Reads and updates the replicated backup record, and tracks the cluster's clock through the
+//! timestamps of log entries.
 
 use std::io;
 use std::time::{Duration, Instant};

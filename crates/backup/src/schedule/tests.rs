@@ -1,4 +1,4 @@
-//! Tests of what the scheduler concludes from the status of a node with shards.
+//! Tests how the backup scheduler interprets the status of a node with shards.
 
 use quorate_api::shards::{ShardId, ShardStatus};
 

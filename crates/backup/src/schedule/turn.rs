@@ -1,4 +1,4 @@
-//! When a backup is due, and in which order the members try to make it.
+//! Determines when a backup is due, and in which order the members attempt to create it.
 
 use std::time::Duration;
 

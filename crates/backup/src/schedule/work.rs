@@ -1,4 +1,5 @@
-//! The steps of a backup that touch the destination, and may therefore hang.
+//! Implements the steps of a scheduled backup that access the backup location, and can therefore
+//! block indefinitely.
 
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -1,8 +1,10 @@
-//! The recovery of one shard that has lost its majority, while the root and the others go on.
+//! Recovers a single shard that has lost its majority, while the root group and the other shards
+//! keep running.
 //!
-//! The shard keeps its cluster id, which follows from the root's. So its other voters must have
-//! left the root first: then no machine accepts them, and they can't become a second majority that
-//! clients reach. Members that are left are told that they were removed, and fetch the shard anew.
+//! The shard keeps its cluster ID, which is derived from the root group's ID. The shard's other
+//! voters must therefore be removed from the root group first. No node then accepts them, so they
+//! cannot form a second majority that clients can reach. Any remaining replicas learn that they
+//! were removed from the shard, and fetch its data again.
 
 use std::path::Path;
 

@@ -1,12 +1,13 @@
-//! The shards of a survivor. They are recovered with their root, one in memory at a time.
+//! Recovers the shards of a surviving node together with the root group, loading one shard into
+//! memory at a time.
 //!
-//! Each shard has a log of its own, so another survivor may have more of it, or be the only one to
-//! have it. Its directory can then be copied here: a shard's new member is this machine, whoever
-//! has written its old state.
+//! Each shard has its own log, so another survivor may have a more recent replica, or the only one.
+//! The operator can copy that replica's directory to this node. This node becomes the shard's new
+//! member, regardless of which node wrote the state.
 //!
-//! So the states may be from before, during and after a split, in any mixture. A child has a higher
-//! number than its parent. They are read from the highest down, and the first that has a slot keeps
-//! it. The new map follows from that.
+//! The shard states can therefore date from before, during or after a split, in any combination. A
+//! child always has a higher number than its parent, so shards are read in descending order, and
+//! each slot goes to the first shard that owns it. The result is the new shard map.
 
 use std::collections::BTreeMap;
 use std::path::Path;

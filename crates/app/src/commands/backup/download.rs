@@ -1,5 +1,5 @@
-//! Fetches a backup from a node over HTTP. It is checked while it is written. However large it is,
-//! both sides need only a limited amount of memory.
+//! Downloads a backup from a node over HTTP, and verifies the data while writing it. Memory use is
+//! bounded on both sides, regardless of the size of the backup.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The keys that the settings give, and `quorate backup keygen`.
+//! Loads the backup encryption keys from `--backup-key-file`, and implements
+//! `quorate backup keygen`.
 
 use std::io::Write;
 

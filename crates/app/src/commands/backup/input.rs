@@ -1,4 +1,5 @@
-//! The backup that a command reads: the one that is named, or the newest in a directory or prefix.
+//! Selects and opens the backup that a command reads: either the file that the user specified, or
+//! the newest backup in a directory or S3 prefix.
 
 use std::collections::BTreeMap;
 use std::fs;

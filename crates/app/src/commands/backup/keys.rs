@@ -1,4 +1,5 @@
-//! The numbers of keys in stored backups, and the warning that the newest has lost most of them.
+//! Counts the keys in stored backups, and warns before a restore if the newest backup has far fewer
+//! keys than an earlier backup.
 
 use std::io::ErrorKind;
 use std::path::Path;

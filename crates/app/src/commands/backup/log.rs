@@ -1,5 +1,5 @@
-//! `quorate backup log`: the writes in an archive, one entry a line. With shards, the entries of
-//! all groups come in the order of their times.
+//! Implements `quorate backup log`, which prints the writes in a log archive, one log entry per
+//! line. For a sharded cluster, the entries of all Raft groups are merged by timestamp.
 
 mod writes;
 

@@ -1,4 +1,5 @@
-//! Where backups are kept, as settings and arguments name it: a directory, a file, or S3.
+//! Parses a backup location (a directory, a file or an S3 URL) from settings and arguments, and
+//! opens the location.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The settings of scheduled backups.
+//! Parses and validates the settings for scheduled backups and their retention.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `backup restore` with a target, and `backup verify --replay`.
+//! Implements the commands that replay a log archive: point-in-time recovery with `backup restore`,
+//! and `backup verify --replay`.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! What the archive beside some backups can restore.
+//! Lists the time ranges that a log archive can restore, and warns if the archive contains writes
+//! that are newer than the backup being restored.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};

@@ -1,4 +1,5 @@
-//! The state at a target of an archive, for the commands that restore, import or check it.
+//! Parses the target of a point-in-time recovery, and rebuilds the state at that target in
+//! temporary storage. The restore, import and verify commands share this code.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};

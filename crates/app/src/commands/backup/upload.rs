@@ -1,4 +1,5 @@
-//! `backup create s3://`: the object is written, read back, and removed unless it is the backup.
+//! Uploads a backup for `backup create s3://`. The object is read back after the upload, and is
+//! removed if it is damaged.
 
 use std::io::{self, ErrorKind, Read, Write};
 

@@ -1,4 +1,4 @@
-//! What the members have said about their settings, and how that is shown.
+//! Collects the members' responses to `quorate config`, and formats them as a table or as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 

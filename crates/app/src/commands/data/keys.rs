@@ -1,4 +1,5 @@
-//! `quorate keys`: all keys, the largest, or the hottest.
+//! Implements `quorate keys`, which lists all keys, the largest keys, or the most frequently used
+//! keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write};

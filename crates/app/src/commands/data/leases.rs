@@ -1,4 +1,4 @@
-//! `quorate leases` and `quorate locks`.
+//! Implements `quorate leases` and `quorate locks`, which list the cluster's leases and locks.
 
 use std::collections::BTreeSet;
 use std::io::Write;

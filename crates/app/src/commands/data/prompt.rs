@@ -1,4 +1,5 @@
-//! Completion, hints and help for `quorate shell`, from the command table.
+//! Provides tab completion, argument hints and help for `quorate shell`, based on the command
+//! table.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! The keys that a command is about, and the hint that they exist in the other key space.
+//! Determines which keys a data command selects. If no key matches, this module checks whether the
+//! user meant the other key space (Redis keys or versioned keys), and returns a hint.
 
 use std::io::{self, IsTerminal as _};
 

@@ -1,4 +1,5 @@
-//! `quorate shell`: commands from a terminal or the lines of standard input, or one as arguments.
+//! Implements `quorate shell`, which runs Redis commands from a terminal, from standard input, or
+//! from its arguments.
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::PathBuf;

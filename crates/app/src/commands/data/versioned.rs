@@ -1,4 +1,4 @@
-//! What `get`, `set` and `del` do with `--versioned`, as `VKV.*` commands.
+//! Implements the `--versioned` mode of `get`, `set` and `del` by sending `VKV.*` commands.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;

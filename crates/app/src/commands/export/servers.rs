@@ -1,4 +1,5 @@
-//! Which servers load an export: those that know its version, and all that is in it.
+//! Determines which Redis and Valkey releases can load an export, based on the file's RDB version
+//! and content.
 
 use quorate_api::backup::Target;
 use quorate_client::halt::key_name;

@@ -1,5 +1,5 @@
-//! `quorate import` from a backup or an archive: builds its state, and gives the keys to the
-//! cluster.
+//! Implements `quorate import` from a backup or a log archive. The command rebuilds the stored
+//! state locally, and then writes the keys to the cluster.
 
 use std::fs;
 use std::io::{self, Read, Seek as _, Write};

@@ -1,5 +1,5 @@
-//! The URL of a source, as the client libraries of applications take it. No message repeats more of
-//! it than the name of an option, because any other part may be a piece of a password.
+//! Parses the URL of an import source, in the forms that client libraries accept. Error messages
+//! quote only option names, because any other part of the URL could belong to a password.
 
 use quorate::address::{self, Address};
 

@@ -1,4 +1,4 @@
-//! `quorate clients`: the Redis connections of all members.
+//! Implements `quorate clients`, which lists the Redis client connections of all members.
 
 use std::collections::BTreeMap;
 use std::io::Write;

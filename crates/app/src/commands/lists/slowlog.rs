@@ -1,4 +1,4 @@
-//! `quorate slowlog`: the slow logs of all members as one.
+//! Implements `quorate slowlog`, which merges the slow logs of all members into one list.
 
 use std::io::Write;
 use std::time::Duration;

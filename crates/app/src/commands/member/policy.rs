@@ -1,4 +1,5 @@
-//! `quorate member policy`: shows, changes or removes the policy for members.
+//! Implements `quorate member policy`, which shows, changes or removes the policy for automatic
+//! membership management.
 
 use std::io::Write;
 

@@ -1,5 +1,5 @@
-//! Waits until the shards have followed a change of the root's members. Whoever stopped a node
-//! before that could cost a shard its majority.
+//! Waits until all shards have applied a membership change of the root group. If the operator
+//! stopped a node earlier, a shard could lose its majority.
 
 use quorate_api::duration;
 use quorate_api::limits::MACHINE_SHARDS_MAX;

@@ -1,4 +1,5 @@
-//! Follows splits and moves, through any member that answers.
+//! Submits shard operations, and polls the progress of splits and replica moves. Requests fail over
+//! to any member that responds.
 
 use std::time::Duration;
 

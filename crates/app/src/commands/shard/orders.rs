@@ -1,5 +1,5 @@
-//! `quorate shard grow`, `split`, `balance`, `cancel` and `adopt`. The cluster does the work, and
-//! goes on with it if the command ends.
+//! Implements `quorate shard grow`, `split`, `balance`, `cancel` and `adopt`. The cluster executes
+//! the operation, and continues even if the command is interrupted.
 
 use std::io::Write;
 

@@ -1,4 +1,5 @@
-//! What only a member itself knows: its engine, its version, its memory and its free disk.
+//! Queries each member for the status that only the member itself knows: its storage engine,
+//! version, memory usage and free disk space.
 
 use quorate_api::size;
 use quorate_client::members::{Answer, Asked, Members};

@@ -1,4 +1,5 @@
-//! Reads a report of a node. Other tests of commands begin with the same one.
+//! Tests the parsing of a node's status report, and provides a sample report for the tests of other
+//! commands.
 
 use quorate_client::report::{Member, Report};
 

@@ -1,4 +1,5 @@
-//! The shards in `quorate status`, each as its leader sees it if that has answered.
+//! Formats the shard section of `quorate status`. Each shard is described by its leader's report if
+//! the leader has responded.
 
 use quorate_api::shards::{by_cause, name_groups, who_leads};
 use quorate_api::size;

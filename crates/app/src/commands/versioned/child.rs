@@ -1,4 +1,4 @@
-//! The command that `quorate lock` runs, and the signals for it.
+//! Starts the child process of `quorate lock`, and forwards signals to that process.
 
 use std::future::poll_fn;
 use std::io::{self, IsTerminal as _};

@@ -1,7 +1,9 @@
-//! `quorate lock`: grants a lease, waits for the lock, and renews the lease while a command runs.
+//! Implements `quorate lock`, which creates a lease, waits for the lock, and renews the lease while
+//! a child process runs.
 //!
-//! The lease certainly exists until its TTL has passed since a confirmed renewal was *sent*. The
-//! command is killed by then, so it never runs beside the next holder's.
+//! The lease is guaranteed to exist for one TTL after the last confirmed renewal was *sent*. The
+//! child process is killed before that deadline, so it never runs at the same time as the process
+//! of the next lock holder.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::pending;

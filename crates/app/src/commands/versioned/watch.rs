@@ -1,4 +1,4 @@
-//! `quorate watch`: reads the server-sent events of `/v1/versioned/watch`.
+//! Implements `quorate watch`, which prints the server-sent events of `/v1/versioned/watch`.
 
 use std::cell::Cell;
 use std::future::pending;

@@ -1,4 +1,4 @@
-//! A rate over time, as one line of a terminal.
+//! Draws the recent history of a rate as a one-line bar chart for the terminal.
 
 use std::collections::VecDeque;
 

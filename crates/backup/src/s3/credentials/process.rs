@@ -1,6 +1,8 @@
-//! A profile's `credential_process`: a program that prints keys, which are kept until they expire.
+//! Runs the `credential_process` of an AWS profile, and caches the printed credentials until they
+//! expire.
 //!
-//! Its command and its output may have secrets, so errors show neither. Its standard error is ours.
+//! Errors contain neither the command line nor the output, because both can contain secrets. The
+//! program inherits Quorate's standard error.
 
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, TryRecvError};

@@ -1,4 +1,5 @@
-//! The files and variables of AWS's tools, in a home of the test's own. No server is asked.
+//! Tests how AWS configuration files and environment variables are resolved. The tests use a
+//! temporary home directory, and contact no server.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,6 +1,7 @@
-//! The writes of an entry as users know them: which match, and what may be shown of them.
+//! Filters and formats the writes of a log entry for `quorate backup log`.
 //!
-//! Only names, keys and a few harmless arguments are shown. Any value may be a secret.
+//! The output contains only command names, keys and a few harmless arguments, because any value
+//! could be a secret.
 
 use std::fmt;
 
