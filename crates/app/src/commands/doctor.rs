@@ -361,7 +361,10 @@ mod tests {
         let findings = cluster(&report, &[]);
         let [only] = findings.as_slice() else { panic!("{findings:?}") };
         assert_eq!(only.state, State::Wrong);
-        assert_eq!(only.found, "n4 is in no cluster yet, and is waiting: 2 of 3 nodes are there: n1, n4");
+        assert_eq!(
+            only.found,
+            "n4 is in no cluster yet, and is waiting: 2 of 3 nodes are there: n1, n4"
+        );
     }
 
     #[test]

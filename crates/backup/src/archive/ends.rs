@@ -88,10 +88,10 @@ pub(super) fn read(
         let read =
             destination.open(&file).and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| ArchiveError::of(destination, &file, error))?;
-        let why = "the file is damaged or belongs to another cluster. Without this file, a time can \
-                   be restored only if every Raft group has a later archived entry, and missing \
-                   files at the end of the archive go undetected. To run --until end or verify \
-                   --replay anyway, move the file out of the backup location";
+        let why = "the file is damaged or belongs to another cluster. Without this file, a time \
+                   can be restored only if every Raft group has a later archived entry, and \
+                   missing files at the end of the archive go undetected. To verify the archive \
+                   or restore its latest state anyway, move the file out of the backup location";
         decode(&name, &bytes).ok_or_else(|| ArchiveError::of(destination, &file, why))
     };
     (1..TRIES).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))

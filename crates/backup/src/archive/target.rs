@@ -154,7 +154,7 @@ fn around(
             Some(Found::Entry(..)) | None => {
                 return Err(ArchiveError::Unreachable(format!(
                     "{destination} has no entry {index} of {} that contains writes; specify an \
-                     entry that `backup log` prints, or a time with --until",
+                     entry that `backup log` prints, or a time",
                     shard.name()
                 )));
             }

@@ -29,9 +29,9 @@ pub struct Replayed {
     pub label: Option<ShardId>,
     /// The first backup.
     pub from: Point,
-    /// The last state, and its digest.
+    /// The last replayed entry.
     pub to: Point,
-    /// See `to`.
+    /// The digest of the state after the last replayed entry.
     pub digest: u64,
     /// The backups that were loaded, or whose digests were reached.
     pub backups: u64,

@@ -123,7 +123,7 @@ impl Keys {
         }
         Err(BackupError::Key(
             "the file is not encrypted, so its origin can't be verified. If it was written before \
-             encryption was enabled, pass --accept-unencrypted to read it"
+             encryption was enabled, pass the flag accept-unencrypted to read it"
                 .to_owned(),
         ))
     }

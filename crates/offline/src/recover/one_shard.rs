@@ -33,8 +33,8 @@ fn read(
     let (unfinished, root) = stored(env, dir, tell)?;
     if unfinished {
         return Err(refused(
-            "a recovery of the whole cluster was interrupted; complete it by running the command \
-             without --shard"
+            "a recovery of the whole cluster was interrupted; complete that recovery before you \
+             recover a single shard"
                 .into(),
         ));
     }
