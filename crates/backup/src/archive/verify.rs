@@ -25,7 +25,7 @@ const ANOTHER_DIGEST: &str = "this backup's digest does not match the digest pro
 /// The result of replaying one group's archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
-    /// See [`Group::label`].
+    /// The group that was replayed, or `None` if the cluster is unsharded.
     pub label: Option<ShardId>,
     /// The first backup.
     pub from: Point,
