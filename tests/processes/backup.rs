@@ -223,7 +223,7 @@ fn what_is_broken_or_foreign_is_refused_before_anything_is_touched() {
     fs::write(&file, &said.out).unwrap();
     quorate_json(&["backup", "verify", &file]);
     let again = refused(&["backup", "create", &file, "--addr", cluster.addr(0)]);
-    assert!(again.contains("replaces nothing"), "{again}");
+    assert!(again.contains("never overwrites"), "{again}");
     assert!(fs::read(&file).unwrap() == said.out);
 
     let bad = path(dir.path(), "bad");

@@ -57,9 +57,9 @@ fn an_operator_sets_sees_changes_and_removes_the_policy() {
     let member = |words: &[&'static str]| [&["member"], words, &["--addr", &addr]].concat();
     assert!(done(&member(&["policy"])).starts_with("no policy"));
     for (flags, why) in [
-        (&["policy", "--lead-in", "a"][..], "give --voters"),
+        (&["policy", "--lead-in", "a"][..], "pass --voters"),
         (&["policy", "--voters", "4"], "3, 5 or 7"),
-        (&["policy", "--voters", "3", "--remove"], "give it alone"),
+        (&["policy", "--voters", "3", "--remove"], "cannot be combined"),
     ] {
         let ended = run(&member(flags));
         assert!(ended.code == Some(2) && ended.err.contains(why), "{ended:?}");

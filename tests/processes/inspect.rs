@@ -79,7 +79,7 @@ fn is_shown_and_left_as_it_is(flags: &[&str]) {
     assert_eq!(engine["snapshot"], snapshot["index"]);
 
     let nobody = refused(&["inspect", "log", "--data-dir", "/nonexistent"]);
-    assert!(nobody.contains("holds no node"), "{nobody}");
+    assert!(nobody.contains("is not the data directory"), "{nobody}");
     cluster.restart(0);
     cluster.wait_until_ready();
     assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 30);

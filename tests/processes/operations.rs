@@ -89,7 +89,7 @@ fn the_commands_for_operators_work() {
         "n3",
         "takes the place of n3",
         "new cluster",
-        "Lost: whatever other members",
+        "Lost: any writes that other members",
         "Recovered: cluster",
     ] {
         assert!(said.contains(words), "{words}: {said}");

@@ -294,7 +294,7 @@ fn over_https_wrong_credentials_fail_until_their_file_is_corrected() {
     let own = format!("{PREFIX}/by hand.qbk");
     let create = [&["backup", "create", &own, "--addr", cluster.addr(0)], &s3[..]].concat();
     assert_eq!(quorate::json(&create)["file"], own.as_str());
-    assert!(quorate::refused(&create).contains("is there already"));
+    assert!(quorate::refused(&create).contains("already exists"));
     assert!(contents(&restored(&[&[&*own], &s3[..]].concat(), &[]), 0) == contents(&cluster, 0));
 
     let create = [&["backup", "create", PREFIX, "--addr", cluster.addr(0)], &s3[..]].concat();

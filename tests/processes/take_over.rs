@@ -82,7 +82,7 @@ fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_wer
         let said = done(&["recover", "--data-dir", &old, "--yes"]);
         assert!(said.contains(&format!("taken over by cluster {new}")), "{said}");
         let said = done(&["recover", "--data-dir", &old, "--take-over", "--dry-run"]);
-        assert!(said.contains("the one before it is not stopped"), "{said}");
+        assert!(said.contains("the original cluster is not stopped"), "{said}");
         cluster.restart(leader);
         assert_eq!(cluster.ask::<String>(leader, &["GET", "lost"]), "v");
         assert_eq!(cluster.ask::<Option<String>>(STANDBY, &["GET", "lost"]), None);

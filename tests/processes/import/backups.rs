@@ -94,7 +94,7 @@ fn keys_of_every_type_are_compared_and_come_back_with_or_without_those_written_s
         let checked = import(&cluster, &[&file, "--check"]);
         assert_eq!(counts(&checked, "missing different equal expired"), json!([10, 3, 1, 0]));
         assert_eq!(checked["first_missing"][0], "key \"empty\" of database 0");
-        assert!(checked["notes"][0].as_str().unwrap().starts_with("1 versioned keys are left out"));
+        assert!(checked["notes"][0].as_str().unwrap().starts_with("1 versioned keys were skipped"));
         assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 4);
 
         let missing = import(&cluster, &[&file, "--missing"]);
@@ -148,14 +148,14 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
     fs::write(&cut, &bytes[..bytes.len() - 1]).unwrap();
     tell(&cluster, "FLUSHALL");
     for (args, code, why) in [
-        (&[&*plain][..], 2, "give one of these"),
-        (&[&plain, "--merge", "--missing"], 2, "give one of these"),
-        (&[&plain, "--merge", "--follow"], 2, "leave out --follow"),
-        (&["redis://127.0.0.1:1", "--missing"], 2, "is for a backup"),
+        (&[&*plain][..], 2, "one of these flags is required"),
+        (&[&plain, "--merge", "--missing"], 2, "one of these flags is required"),
+        (&[&plain, "--merge", "--follow"], 2, "--follow cannot be used"),
+        (&["redis://127.0.0.1:1", "--missing"], 2, "SOURCE is not a backup"),
         (&[&cut, "--merge"], 1, "cut: the backup is not whole"),
-        (&[&place, "--merge"], 1, ".qbk: it is encrypted with the key"),
-        (&[&plain, "--merge", with_key[0], &key], 1, "plain: it is not encrypted"),
-        (&[&plain, "--merge", "--spool-dir", "no/such"], 1, "--spool-dir names another"),
+        (&[&place, "--merge"], 1, ".qbk: the file is encrypted with the key"),
+        (&[&plain, "--merge", with_key[0], &key], 1, "plain: the file is not encrypted"),
+        (&[&plain, "--merge", "--spool-dir", "no/such"], 1, "use --spool-dir"),
     ] {
         let said = Import::start(&cluster, args).ends(code);
         assert!(said.contains(why), "{said}");
@@ -171,7 +171,7 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
     tell(&cluster, "IMPORT END");
     assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
     let none = import(&cluster, &[&plain, "--merge", "--match", "b*"]);
-    assert!(none["notes"][0].as_str().unwrap().contains("no such key"), "{none}");
+    assert!(none["notes"][0].as_str().unwrap().contains("no matching keys"), "{none}");
     assert_eq!(import(&cluster, &[&place, "--missing", with_key[0], &key])["restored"], 1);
 }
 

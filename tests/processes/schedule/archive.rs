@@ -191,11 +191,11 @@ fn check_bad_files(place: &str, file: &Path, before: &str) {
     let other = |suffix| others.iter().find(|it| it.ends_with(suffix) && !name.ends_with(*it));
     let other = |suffix| fs::read(Path::new(place).join(other(suffix).unwrap())).unwrap();
     for (bytes, words) in [
-        (flipped, "it is damaged"),
+        (flipped, "the file is damaged"),
         (good[..good.len() - 1].to_vec(), "it ends early"),
-        (b"PK something else".to_vec(), "no file of an archive"),
-        (other(".qbk"), "no file of an archive"),
-        (other(".qar"), "not what its name says"),
+        (b"PK something else".to_vec(), "not a log archive file"),
+        (other(".qbk"), "not a log archive file"),
+        (other(".qar"), "does not match its name"),
     ] {
         fs::write(file, bytes).unwrap();
         let verified = quorate::refused(&["backup", "verify", place, "--replay"]);
@@ -206,9 +206,9 @@ fn check_bad_files(place: &str, file: &Path, before: &str) {
     fs::remove_file(file).unwrap();
     for target in [["--before", before], ["--until", "end"]] {
         let said = refused(place, &target);
-        assert!(said.contains("lacks the file after") && said.contains("before entry"), "{said}");
+        assert!(said.contains("missing the archive file after") && said.contains("before entry"), "{said}");
     }
-    assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("lacks the files"));
+    assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("missing the archive files"));
     let searched = quorate::run(&["backup", "log", place]);
     assert!(searched.code == Some(1) && searched.err.contains("are missing"), "{searched:?}");
     assert!(searched.out.lines().any(|line| line.starts_with(before)), "{searched:?}");

@@ -35,7 +35,7 @@ fn only_its_key_opens_a_backup_and_only_a_backup_of_that_key_is_opened() {
     let (dir, addr) = (cluster.dir(), cluster.addr(0));
     let [(key, id), (other, other_id)] = ["key", "other"].map(|name| keygen(dir, name));
     assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(quorate::refused(&["backup", "keygen", &key]).contains("is there already"));
+    assert!(quorate::refused(&["backup", "keygen", &key]).contains("already exists"));
     fill(&cluster, 0, 2);
     let [file, plain, data] = ["file", "plain", "data"].map(|name| text(&dir.join(name)));
     let created = quorate::json(&["backup", "create", &file, "--addr", addr, KEY, &key]);
@@ -55,12 +55,12 @@ fn only_its_key_opens_a_backup_and_only_a_backup_of_that_key_is_opened() {
     fs::write(&changed, [start, &[!end[0]], &end[1..]].concat()).unwrap();
     fs::write(&cut, start).unwrap();
     for (source, why) in [
-        (&[&*file][..], format!("encrypted with the key {id}: give its file as backup-key-file")),
+        (&[&*file][..], format!("encrypted with the key {id}; set backup-key-file")),
         (
             &[&file, KEY, &other],
             format!("the key {id}, and the backup-key-file has only {other_id}"),
         ),
-        (&[&plain, KEY, &key], "it is not encrypted".to_owned()),
+        (&[&plain, KEY, &key], "the file is not encrypted".to_owned()),
         (&[&changed, KEY, &key], "is damaged".to_owned()),
         (&[&cut, KEY, &key], "is damaged".to_owned()),
     ] {
@@ -96,7 +96,7 @@ fn the_program_age_decrypts_a_backup_and_makes_keys_but_no_backups() {
         assert_eq!(quorate::json(&["backup", "verify", &plain])["keys"], 4);
         run("age", &["-e", "-i", &key, "-o", &again, &plain]);
         let said = quorate::refused(&["backup", "verify", &again, KEY, &key]);
-        assert!(said.contains("another program has encrypted it"), "{said}");
+        assert!(said.contains("encrypted by another program"), "{said}");
     }
 }
 
@@ -215,7 +215,7 @@ fn keys_come_back_from_an_archive_whose_key_has_changed_and_a_planted_file_is_re
         assert!(files.iter().all(|name| is_encrypted(&place.join(name))), "{files:?}");
         quorate::done(&[&["backup", "verify", "--replay"], &source[..]].concat());
         let said = quorate::refused(&["backup", "log", source[0], KEY, &new]);
-        assert!(said.contains(&format!(".qar: it is encrypted with the key {old_id}")), "{said}");
+        assert!(said.contains(&format!(".qar: the file is encrypted with the key {old_id}")), "{said}");
 
         let [[flush, ..]] = &archive::log(&source, &["--command", "flushall"])[..] else {
             panic!()
@@ -237,7 +237,7 @@ fn keys_come_back_from_an_archive_whose_key_has_changed_and_a_planted_file_is_re
         let planted = old_files.iter().filter(|name| name.ends_with(".qar"));
         planted.for_each(|name| fs::write(place.join(name), "QUORBKUP").unwrap());
         let said = quorate::refused(&[&import[..], &["--until", written_at, "--merge"]].concat());
-        assert!(said.contains(".qar: it is not encrypted"), "{said}");
+        assert!(said.contains(".qar: the file is not encrypted"), "{said}");
         assert_eq!(cluster.ask::<String>(0, &["GET", "user:2"]), "new");
         assert!(names(dir.path()).iter().eq(["backups", "key", "new"]));
     }

@@ -74,7 +74,7 @@ fn check_bad_backups(path: &Path, good: &[u8], later: &[u8]) {
         (&[start, root, one, &flipped, three, four], "shard 2: block"),
         (&[start, root, two, one, three, four], "shard 1: its part is of another"),
         (&[start, root, one, two, later[4], four], "shard 3: its part is of another"),
-        (&[root], "its map has 4 shards"),
+        (&[root], "shard map lists 4 shards"),
         (&[two], "only shard 2"),
     ] {
         fs::write(path, bad.concat()).unwrap();
@@ -231,7 +231,7 @@ fn a_flush_and_a_deletion_are_undone_in_all_shards_although_most_of_them_are_idl
         assert_eq!(values(&plain, 0), expected, "{flags:?}");
     }
     for (target, words) in [
-        (["--before", &deletion[0][2..]], "each has an entry"),
+        (["--before", &deletion[0][2..]], "each shard has its own log"),
         (["--before", "5:9"], "there is no shard 5"),
         (["--before", "1:999999"], "no entry 999999 of shard 1"),
         (["--until", "2099-01-01T00:00Z"], "nearest possible target is the time '"),
@@ -324,7 +324,7 @@ fn a_survivor_is_recovered_with_a_later_shard_of_another_and_gives_it_the_functi
         let said = refused(&["recover", "--data-dir", shard.to_str().unwrap(), "--yes"]);
         assert!(said.contains("is recovered with its root"), "{said}");
         for (from, words) in
-            [(None, "holds no node"), (Some("shards/2"), "belongs to another shard")]
+            [(None, "is not the data directory"), (Some("shards/2"), "belongs to another shard")]
         {
             fs::remove_dir_all(&shard).unwrap_or_default();
             from.iter().for_each(|from| fs::rename(other.join(from), &shard).unwrap());
