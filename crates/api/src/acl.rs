@@ -1,8 +1,8 @@
-//! Who may do what: Redis' ACL, as a function of a user's rules and a command's arguments.
+//! Implements Redis ACLs: decides from a user's rules and a command's arguments whether the user
+//! may execute the command.
 //!
-//! A [`User`] is built by applying rules in order (`+@read`, `~app:*`), and decides whether a
-//! command may be executed. It knows neither its own name nor where users are stored
-//! (`docs/decisions/0025`).
+//! A [`User`] is built by applying rules such as `+@read` and `~app:*` in order. A [`User`] does
+//! not contain its own name and is independent of how users are stored (`docs/decisions/0025`).
 
 mod allowed;
 mod denied;
@@ -25,12 +25,12 @@ pub use user::{Rules, User, digest, merge, sought};
 pub use users::{AclVersion, Known, Roster, Users};
 pub use watch_rights::WatchRights;
 
-/// True for a possible name of a user or of a role.
+/// Returns true if `name` contains only bytes that are allowed in a user or role name.
 pub fn is_name(name: &[u8]) -> bool {
     !selector::has_spaces(name)
 }
 
-/// The user of clients that name none.
+/// The ACL user for clients that do not specify a user name.
 pub const DEFAULT_USER: &[u8] = b"default";
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! Addresses as people write them. Every flag, setting and route reads them here.
+//! Parses network addresses for all flags, settings and HTTP routes.
 
 use std::net::Ipv6Addr;
 
 /// Parses `host`, `host:port`, `[v6]` or `[v6]:port`.
 ///
 /// # Errors
-/// It is none of them; the text tells what is wrong.
+/// `text` has none of these forms. The message describes the mistake.
 pub fn split(text: &str) -> Result<(String, Option<u16>), String> {
     let text = text.trim();
     if let Some(why) = misread(text) {
@@ -64,8 +64,9 @@ fn misread(text: &str) -> Option<String> {
     }
     if text.contains([',', ';']) || text.contains(char::is_whitespace) {
         return Some(
-            "it must be one HOST:PORT; if the option accepts several addresses, separate them with \
-             commas: a:7400,b:7400".to_owned(),
+            "it must be one HOST:PORT; if the option accepts several addresses, separate them \
+             with commas: a:7400,b:7400"
+                .to_owned(),
         );
     }
     if let Some((place, _)) = text.split_once('/') {
@@ -76,7 +77,7 @@ fn misread(text: &str) -> Option<String> {
     is_port.then(|| {
         format!(
             "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (local \
-                 connections only) or 0.0.0.0:{text} (all interfaces)"
+             connections only) or 0.0.0.0:{text} (all interfaces)"
         )
     })
 }

@@ -1,9 +1,9 @@
-//! Requests of an operator to a member, through any front-end.
+//! Defines the administrative requests that any front-end can send to a member, and their replies.
 
 use crate::event::{Event, EventPlace};
 use crate::shards::ShardId;
 
-/// A request about the group rather than about keys.
+/// An administrative request, such as a membership change or a log query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminRequest {
     /// Add the node that listens at `addr` as a learner, to be promoted when it has caught up. `id`
@@ -11,95 +11,97 @@ pub enum AdminRequest {
     Join {
         /// The node's name.
         id: Option<String>,
-        /// `host:port`, its address for other members.
+        /// The `host:port` at which other members reach the node.
         addr: String,
-        /// The role in which it joins.
+        /// The role in which the node joins.
         place: Place,
     },
-    /// Remove a member, by name or by address.
+    /// Remove a member from the cluster.
     Leave {
-        /// Name or `host:port`.
+        /// The member's name or `host:port`.
         member: String,
-        /// Whether the change may leave no reachable majority.
+        /// Whether to allow the change even if no majority of voters would be reachable afterwards.
         caution: Caution,
     },
-    /// Give a learner a vote, as soon as it has caught up.
+    /// Promote a learner to voter as soon as it has caught up.
     Promote {
-        /// Name or `host:port`.
+        /// The member's name or `host:port`.
         member: String,
     },
-    /// Take a voter's vote away: it stays as a learner.
+    /// Demote a voter to learner.
     Demote {
-        /// Name or `host:port`.
+        /// The member's name or `host:port`.
         member: String,
-        /// Whether the change may leave no reachable majority.
+        /// Whether to allow the change even if no majority of voters would be reachable afterwards.
         caution: Caution,
     },
-    /// Transfer leadership, to `to` or to the most advanced voter; resolves when the new leader is
-    /// known. Fails as not applied if a third member is elected instead of `to`.
+    /// Transfer leadership to `to`, or else to the most up-to-date voter. Completes when the new
+    /// leader is known. Fails with `NotApplied` if a third member is elected instead of `to`.
     Transfer {
         /// The name of the new leader.
         to: Option<String>,
     },
-    /// Set the policy by which the leader gives and moves votes, or remove it.
+    /// Set or remove the member policy, under which the leader promotes and replaces voters
+    /// automatically.
     SetPolicy(Option<crate::MemberPolicy>),
-    /// Replace the root's record of the shards by this one, which must be its next version. Only
-    /// machines ask for this.
+    /// Replace the shard layout stored in the root group with this encoded layout, which must have
+    /// the next version number. Only nodes send this request.
     SetLayout(bytes::Bytes),
-    /// Spread the members of the shards over the machines. The answer has the moves.
+    /// Rebalance the shard replicas across the nodes. The reply lists the replica moves.
     Balance {
-        /// Only plan them.
+        /// Plan the moves without starting them.
         dry_run: bool,
     },
-    /// An order about splits.
+    /// Start, cancel or inspect shard splits.
     Shards(crate::growth::Order),
-    /// Refuse if anything speaks against the first split, or else return the loads of the members.
-    /// Only nodes ask for this.
+    /// Check the preconditions for the first split of an unsharded cluster. Returns the members'
+    /// resource usage if the checks pass. Only nodes send this request.
     CheckFirstSplit {
-        /// Commands across slots don't speak against it.
+        /// Allow the split even if clients have used cross-slot commands.
         is_forced: bool,
     },
     /// Return one entry of the log, as text.
     ReadLog {
-        /// Its index.
+        /// The entry's log index.
         index: u64,
     },
-    /// Return the newest entries that this node has on its disk.
+    /// Return the newest log entries stored on this node.
     ListLog {
-        /// Only those with a lower index.
+        /// Only entries with an index below this value are returned.
         before: u64,
-        /// At most so many; fewer if they are large.
+        /// The maximum number of entries. Fewer are returned if the entries are large.
         limit: u64,
     },
-    /// The same for the log of a shard.
+    /// Return the newest entries in the log of a shard.
     ListShardLog {
-        /// The shard.
+        /// The shard whose log is read.
         shard: ShardId,
-        /// Only those with a lower index.
+        /// Only entries with an index below this value are returned.
         before: u64,
-        /// At most so many; fewer if they are large.
+        /// The maximum number of entries. Fewer are returned if the entries are large.
         limit: u64,
     },
-    /// Wait until `replicas` other members have the entry at `index` durably, or `timeout_ms` is
-    /// over (0: no limit).
+    /// Wait until `replicas` other members have durably stored the entry at `index`, or until the
+    /// timeout expires.
     Wait {
-        /// From [`crate::Session::seen_index`].
+        /// The log index to wait for, taken from [`crate::Session::seen_index`].
         index: u64,
-        /// How many besides the leader.
+        /// The number of members that must store the entry, excluding the leader.
         replicas: u64,
-        /// Milliseconds.
+        /// The timeout in milliseconds, or 0 to wait indefinitely.
         timeout_ms: u64,
     },
-    /// End the script that other commands wait for; refused if there is none.
+    /// Terminate the script that is blocking other commands. Refused if no such script is running.
     KillScript,
     /// Return the status as the leader sees it, with the progress of all members. If this node does
     /// not lead, it asks the leader.
     ClusterStatus,
-    /// Return the events that this node has seen after `after`. If there are none, wait a while for
-    /// one.
+    /// Return the cluster events that this node has seen since the position `after`. If there are
+    /// none, wait a limited time for one.
     Events {
-        /// The last event that the caller knows. `None`: return only the present position, at once,
-        /// so that the caller misses nothing from now on.
+        /// The position of the last event that the caller has read. With `None`, the node
+        /// immediately returns only the current position, from which the caller can follow all
+        /// later events.
         after: Option<EventPlace>,
     },
 }
@@ -107,61 +109,63 @@ pub enum AdminRequest {
 /// The role in which a node joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Place {
-    /// The role that the node asks for: a learner for good (`--learner`), or a voter once it has
-    /// caught up.
+    /// Use the joining node's own setting: a permanent learner with `--learner`, and otherwise a
+    /// voter once the node has caught up.
     #[default]
     AsItWishes,
-    /// A learner until it is promoted: a replica for reads.
+    /// Join as a learner, which serves as a read replica until it is promoted.
     Learner,
-    /// It replaces this voter once it has caught up. The old one leaves in the same step.
+    /// Replace the named voter once the new node has caught up. The old voter is removed in the
+    /// same membership change.
     Of(String),
 }
 
-/// Whether a change may leave the cluster without a majority that can be reached.
+/// Whether a membership change may leave the cluster without a reachable majority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Caution {
-    /// No: it is refused, with the reason.
+    /// Refuse a change that would leave no reachable majority, and report the reason.
     #[default]
     KeepMajority,
-    /// Yes, even though the cluster may then answer no request until members come back.
+    /// Make the change even if the cluster may then be unavailable until unreachable members
+    /// return.
     Force,
 }
 
-/// The answer to an [`AdminRequest`].
+/// The reply to an [`AdminRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AdminReply {
-    /// Done.
+    /// The request succeeded and returns no data.
     Done,
     /// Refused, with a reason that the caller can correct (unknown member, the quorum would be
     /// lost, an id that was used before).
     Refused(String),
     /// One log entry.
     LogEntry {
-        /// Its index.
+        /// The entry's log index.
         index: u64,
-        /// Its term.
+        /// The entry's Raft term.
         term: u64,
-        /// `command`, `configuration` or `empty`.
+        /// The entry type: `command`, `configuration` or `empty`.
         kind: &'static str,
-        /// Its content, as text.
+        /// The entry's content, as text.
         data: String,
     },
     /// Some entries of the log.
     Log(crate::log::Excerpt),
-    /// How many replicas have the index.
+    /// The number of replicas that have stored the awaited log index.
     Replicas(u64),
-    /// The moves that spread the shards.
+    /// The replica moves that rebalance the shards.
     Moves(Vec<crate::placement::Move>),
-    /// The root's record of the shards, and the machines.
+    /// The shard layout stored in the root group, and the resource usage of the nodes.
     Layout(Box<crate::placement::LayoutStatus>),
-    /// A status.
+    /// The cluster status as the leader sees it.
     Status(Box<crate::Status>),
     /// The events, the oldest first, and the reader's new position. The list is empty if nothing
     /// has happened so far.
     Events {
         /// The position for the next request.
         place: EventPlace,
-        /// The events.
+        /// The new events, oldest first.
         events: Vec<Event>,
     },
 }

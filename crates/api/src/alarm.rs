@@ -1,17 +1,18 @@
-//! Alarms: the lasting causes for which writes are refused, backups are not safe, or a member does
-//! not catch up (`docs/decisions/0052`). A node raises and ends them by itself.
+//! Defines alarms, which report persistent conditions such as refused writes, unsafe backups or a
+//! member that cannot catch up (`docs/decisions/0052`). A node raises and clears alarms
+//! automatically.
 
 use crate::shards::ShardId;
 
-/// The cause of an alarm. Its number is its bit in [`AlarmKinds`], which members send to each
-/// other: it never changes.
+/// The cause of an alarm. The discriminants must never change, because they are bit positions in
+/// the [`AlarmKinds`] that members exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
-    /// A member reaches no leader.
+    /// A member cannot reach a leader.
     NoLeader = 0,
-    /// A member answers no client: see [`crate::Status::trouble`].
+    /// A member is not serving clients. [`crate::Status::trouble`] contains the reason.
     NotServing = 1,
-    /// The data is beyond the memory limit, and eviction does not help.
+    /// The data exceeds the memory limit, and eviction cannot free enough memory.
     MemoryFull = 2,
     /// A member's disk is full, or too small for more data.
     DiskFull = 3,
@@ -19,30 +20,30 @@ pub enum AlarmKind {
     DiskStalled = 4,
     /// A member can't open another file for its log.
     OpenFiles = 5,
-    /// A script keeps all writes waiting.
+    /// A long-running script is blocking all writes.
     ScriptBusy = 6,
-    /// An import from etcd has not ended.
+    /// An import from etcd is unfinished.
     Importing = 7,
     /// The last attempt at a scheduled backup has failed.
     BackupFailed = 8,
-    /// There was no good backup for two intervals.
+    /// No scheduled backup has succeeded for two backup intervals.
     BackupOverdue = 9,
-    /// A member keeps its backups on the volume of its data.
+    /// A member stores its backups on the same volume as its data.
     BackupOnDataVolume = 10,
-    /// A member falls further behind, or needs one snapshot after the other.
+    /// A member keeps falling further behind the leader, or repeatedly needs a snapshot.
     NotCatchingUp = 11,
     /// An operator has raised etcd's alarm NOSPACE.
     RaisedByHand = 12,
-    /// An entry has waited for the archive much longer than its interval.
+    /// A log entry has been waiting to be archived for much longer than the archive interval.
     ArchiveOverdue = 13,
-    /// The archive lacks entries that are in no backup yet.
+    /// The log archive is missing entries that no backup covers yet.
     ArchiveGap = 14,
-    /// A split or a move of shards has been blocked for some time.
+    /// A shard split or a replica move has been blocked for some time.
     ShardsBlocked = 15,
 }
 
 impl AlarmKind {
-    /// Every kind.
+    /// All alarm kinds.
     pub const ALL: [Self; 16] = [
         Self::NoLeader,
         Self::NotServing,
@@ -62,7 +63,7 @@ impl AlarmKind {
         Self::ShardsBlocked,
     ];
 
-    /// The word for INFO, JSON, metrics and the log.
+    /// Returns the alarm's name as shown in INFO, JSON, metrics and the log.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NoLeader => "no-leader",
@@ -89,7 +90,7 @@ impl AlarmKind {
         self.affects() == "writes"
     }
 
-    /// `writes`, `backups` or `members`.
+    /// Returns the area that the alarm affects: `writes`, `backups` or `members`.
     pub fn affects(self) -> &'static str {
         match self {
             Self::BackupFailed
@@ -103,12 +104,12 @@ impl AlarmKind {
     }
 }
 
-/// A set of kinds. Bits for kinds that only later versions know are ignored.
+/// A bit set of alarm kinds. Bits defined only by later versions are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AlarmKinds(pub u64);
 
 impl AlarmKinds {
-    /// True if `kind` is in it.
+    /// Returns true if the set contains `kind`.
     pub fn has(self, kind: AlarmKind) -> bool {
         self.0 & (1 << kind as u8) != 0
     }
@@ -119,19 +120,19 @@ impl AlarmKinds {
     }
 }
 
-/// Whose clients an alarm concerns. The widest scope comes first.
+/// Specifies which clients an alarm affects. The widest scope sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmScope {
-    /// The clients of all members, as far as the reporting node can tell.
+    /// The alarm affects the clients of all members, as far as the reporting node can tell.
     Cluster,
-    /// The clients of some members, including the reporting node.
+    /// The alarm affects the clients of some members, including the reporting node.
     ThisNode,
-    /// Only the clients of other members.
+    /// The alarm affects only the clients of other members.
     OtherNodes,
 }
 
 impl AlarmScope {
-    /// The word for JSON.
+    /// Returns the scope's name in JSON output.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -141,32 +142,36 @@ impl AlarmScope {
     }
 }
 
-/// An alarm, as one node sees it. There is at most one of each kind.
+/// An active alarm as seen by one node. A node reports at most one alarm of each kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
-    /// Its cause.
+    /// The cause of the alarm.
     pub kind: AlarmKind,
-    /// Whose clients it concerns.
+    /// The clients that the alarm affects.
     pub scope: AlarmScope,
-    /// The names of the members where the cause is, such as those with the lowest memory limit.
+    /// The names of the members that cause the alarm, such as the members with the lowest memory
+    /// limit.
     pub members: Vec<String>,
-    /// What is wrong, in one line.
+    /// A one-line description of the problem.
     pub text: String,
-    /// The way out, in one line.
+    /// A one-line remedy for the operator.
     pub advice: String,
-    /// With shards: the groups that have it, in order. The root may be one of them.
+    /// In a sharded cluster, the sorted IDs of the affected Raft groups, which can include the root
+    /// group.
     pub shards: Vec<ShardId>,
 }
 
 impl Alarm {
-    /// False if only shards have it. Then it does not concern the versioned keys.
+    /// Returns true if the alarm affects the root group, which stores the versioned keys. Always
+    /// true in an unsharded cluster.
     pub fn is_in_root(&self) -> bool {
         self.shards.first().is_none_or(|first| *first == ShardId::ROOT)
     }
 }
 
-/// The command that raises a memory limit which `used` bytes have reached, or nearly. It adds only
-/// a quarter, because the default limit already has three quarters of the machine's memory.
+/// Returns the CLI command to suggest when `used` bytes are at or near the memory `limit`. The
+/// command raises the limit by only about a quarter, because the default limit is already three
+/// quarters of the host's memory.
 pub fn raising_memory(used: u64, limit: u64) -> String {
     let wanted = used.max(limit).saturating_mul(5) / 4;
     let step = (wanted.next_power_of_two() / 16).max(1 << 20);

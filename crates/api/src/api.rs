@@ -1,7 +1,8 @@
-//! The two interfaces: [`Api`] for a front-end, [`Session`] for one of its connections.
+//! Defines how front-ends access a node. Each front-end uses an [`Api`], and each client connection
+//! uses a [`Session`].
 //!
-//! No method has a default implementation. Otherwise a wrapper that forgot to forward one, such as
-//! [`Session::act_under`], would still compile.
+//! No method has a default implementation. Otherwise a wrapper that forgot to forward a method,
+//! such as [`Session::act_under`], would still compile.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,57 +21,63 @@ use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, T
 /// The command's reply, which may be an error reply, or a failure of this node.
 pub type Answer = Result<Reply, Error>;
 
-/// An administrative request under way.
+/// The future returned by [`Api::administer`].
 pub type Administering = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
 
-/// Resolves when this member has applied every change of users that was acknowledged before.
+/// A future that resolves when this member has applied all previously acknowledged changes to ACL
+/// users.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
-/// A member, as a front-end on its thread sees it. Front-ends hold it as `Rc<dyn Api>`.
+/// The interface of a member for the protocol front-ends that run on its thread. Front-ends hold it
+/// as `Rc<dyn Api>`.
 pub trait Api {
     /// Opens a session for one connection.
     fn open(&self) -> Box<dyn Session>;
-    /// The member's own view of itself and its group; cheap, never waits.
+    /// Returns the member's local view of itself and its Raft group. Cheap and non-blocking.
     fn status(&self) -> Status;
-    /// All its figures, with those of its front-ends; never waits.
+    /// Returns all metrics of the member and its front-ends. Never blocks.
     fn figures(&self) -> crate::Figures;
-    /// Which nodes clients should use; cheap, never waits.
+    /// Returns the topology that tells Sentinel and Cluster clients which nodes to use. Cheap and
+    /// non-blocking.
     fn topology(&self) -> crate::Topology;
-    /// True while the data is being read back after a start: every submission would fail with
-    /// [`Error::loading`].
+    /// Returns true while the node is loading its data at startup. During that time, every command
+    /// fails with [`Error::loading`].
     fn is_loading(&self) -> bool;
-    /// Membership and the like; resolves when it is done, or failed.
+    /// Executes an administrative request, such as a membership change. The future resolves when
+    /// the request has completed or failed.
     fn administer(&self, request: AdminRequest) -> Administering;
     /// Starts a backup of the state with the given `consistency`. The member keeps serving
     /// meanwhile.
     fn back_up(&self, consistency: Consistency) -> Backing;
-    /// A linearizable backup for the schedule. Unlike a client's, it does not count as sent after
-    /// its last piece, because it still has to be verified.
+    /// Starts a linearizable backup for the backup scheduler. Unlike a backup requested by a
+    /// client, this backup is not counted as sent after its last chunk, because it still has to be
+    /// verified.
     fn back_up_on_schedule(&self) -> Backing;
-    /// As [`Api::back_up`], for an RDB file. An empty piece follows the last one of a complete
+    /// Like [`Api::back_up`], but produces an RDB file. An empty chunk marks the end of a complete
     /// file.
     fn export(&self, export: backup::Export, consistency: Consistency) -> Backing;
     /// Drops a large value in the background, so that requests don't wait while it is freed.
     fn free(&self, garbage: Box<dyn Send>);
-    /// The users as this member has applied them.
+    /// Returns the live view of the ACL users that this member has applied.
     fn roster(&self) -> Rc<Roster>;
-    /// Resolves when the roster has every change of users that was answered before this call. That
-    /// needs a leader.
+    /// Resolves when [`Api::roster`] reflects every change to ACL users that was acknowledged
+    /// before this call. Requires a leader.
     fn catch_up(&self) -> CatchingUp;
-    /// The function that has run longest on this member, if any runs.
+    /// Returns the longest-running Lua function on this member, if any function is running.
     fn running_function(&self) -> Option<crate::functions::Running>;
-    /// True for the call of a script or a function with the flag `no-writes`.
+    /// Returns true if the command calls a script or function that has the `no-writes` flag.
     fn is_read_only_script(&self, spec: &crate::Spec, args: crate::Args<'_>) -> bool;
-    /// Pub/sub between the clients of all members.
+    /// Returns the interface to cluster-wide pub/sub.
     fn channels(&self) -> Rc<dyn Channels>;
-    /// What is tracked for the caches of clients.
+    /// Returns statistics about the keys tracked for client-side caching.
     fn tracking(&self) -> TrackingFigures;
-    /// Limits the keys that are tracked; with 0, only their memory is limited.
+    /// Sets the maximum number of keys tracked for client-side caching. With 0, only their memory
+    /// usage is limited.
     fn limit_tracking(&self, keys_max: usize);
-    /// The revision of the versioned keys that this member has applied; cheap, never waits. It is 0
-    /// while the member loads its data.
+    /// Returns the revision of the versioned keys that this member has applied, or 0 while the
+    /// member is loading its data. Cheap and non-blocking.
     fn revision(&self) -> i64;
-    /// Opens a stream of watchers of versioned keys. The stream ends when the rights of
+    /// Opens a watch stream for versioned keys. The stream ends when the permissions of
     /// `acl_version` are revoked.
     ///
     /// # Errors
@@ -78,49 +85,54 @@ pub trait Api {
     fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error>;
 }
 
-/// One connection's sequence of commands.
+/// Executes the commands of one client connection.
 ///
-/// Must: give exactly one answer per submission, in the order of submission; execute a read after
-/// the session's own earlier writes; never copy an argument more than once on the way to the log.
-/// Dropping a session gives up its answers, never the effects of its writes.
+/// Must: return exactly one reply per submission, in submission order; execute a read after the
+/// session's own earlier writes; copy each argument at most once before it reaches the log.
+/// Dropping a session discards its pending replies, but never the effects of its writes.
 ///
-/// With shards, only commands of the same [scope](crate::scope::Scope) are executed in order.
+/// In a sharded cluster, only commands with the same [scope](crate::scope::Scope) are executed in
+/// order.
 pub trait Session {
-    /// Hands in a command flagged READ or WRITE in the table. Never blocks; a full queue is
-    /// answered with [`Error::Overloaded`].
+    /// Submits a command that has the READ or WRITE flag. Never blocks: if the queue is full, the
+    /// command fails with [`Error::Overloaded`].
     fn submit(&mut self, call: Call<'_>);
-    /// Hands in a transaction (MULTI/EXEC). The answer is `Reply::Array`, or `Reply::NilArray` when
-    /// a watched key has changed.
+    /// Submits a transaction (MULTI/EXEC). The reply is `Reply::Array`, or `Reply::NilArray` if a
+    /// watched key has changed.
     fn transact(&mut self, transaction: Transaction);
-    /// The next answer; `Pending` (and the waker kept) while there is none yet, also when nothing
-    /// was submitted.
+    /// Polls for the next reply. Returns `Pending` and registers the waker if no reply is ready,
+    /// even if nothing has been submitted.
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer>;
-    /// The number of submissions whose answers have not been taken yet.
+    /// Returns the number of submissions whose replies `poll_answer` has not returned yet.
     fn outstanding(&self) -> usize;
-    /// The consistency of reads submitted from now on whose call says [`Consistency::Configured`];
-    /// `None` goes back to the node's default.
+    /// Sets the consistency level for subsequent reads that specify [`Consistency::Configured`].
+    /// `None` restores the node's default.
     fn set_consistency(&mut self, consistency: Option<Consistency>);
-    /// Declares the rights under which later submissions were checked. Until the first call, the
-    /// session is trusted (`AclVersion::TRUSTED`).
+    /// Sets the ACL version under which subsequent submissions were authorized. Until the first
+    /// call, the session uses `AclVersion::TRUSTED`.
     fn act_under(&mut self, acl_version: AclVersion);
-    /// Names the client of later submissions, for the reports of their flushes.
+    /// Identifies the client of subsequent submissions, so that their database flushes can be
+    /// attributed to that client.
     fn act_as(&mut self, sender: Sender);
-    /// The highest log index whose effects this session has seen in an answer.
+    /// Returns the highest log index whose effects this session has observed in a reply.
     fn seen_index(&self) -> u64;
-    /// How long the command of an answer that was taken has been executed, without any waiting; 0
-    /// names the last one. It is zero below a millisecond, and for work that was short enough for
-    /// the loop, which is not timed.
+    /// Returns the execution time, excluding waits, of a command whose reply has been polled.
+    /// `answers_ago` is 0 for the latest reply. The result is zero for times below a millisecond,
+    /// and for commands short enough to run on the event loop, which are not timed.
     fn execution_time(&self, answers_ago: u64) -> Duration;
-    /// True while a blocking command such as BLPOP waits for data. Dropping the session ends the
-    /// wait, and nothing more is popped for it. Don't submit further commands until it is answered:
-    /// they would overtake it.
+    /// Returns true while a blocking command such as BLPOP is waiting for data. Dropping the
+    /// session cancels the wait, and no further element is popped. Do not submit more commands
+    /// before the reply arrives, because they would overtake the blocked command.
     fn is_waiting(&self) -> bool;
-    /// True while an element may have been popped for the blocked command, or may still be. Only a
-    /// leader can rule that out, so [`Session::cut_short`] then needs a leader.
+    /// Returns true while an element may already have been popped for the blocked command, or may
+    /// still be popped. Only a leader can rule that out, so [`Session::cut_short`] requires a
+    /// leader in this state.
     fn may_be_served(&self) -> bool;
-    /// Ends the wait of a blocked command as if it had timed out. The answer arrives as usual.
+    /// Unblocks a blocked command as if it had timed out. The reply arrives through `poll_answer`
+    /// as usual.
     fn cut_short(&mut self);
-    /// Begins to track keys for this session's cache. Invalidations go into the queue.
+    /// Enables key tracking for this session's client-side cache. Invalidations are pushed to
+    /// `queue`.
     ///
     /// # Errors
     /// The member is still loading its data.

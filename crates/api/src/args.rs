@@ -1,5 +1,5 @@
-//! A command's arguments, as slices of one buffer, so that a command is copied only once on its way
-//! to the log.
+//! Represents a command's arguments as slices of one buffer, so that the command is copied only
+//! once before it reaches the log.
 
 use bytes::Bytes;
 
@@ -22,7 +22,8 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// The arguments in `bytes`; `None` when a span is outside of it.
+    /// Creates the arguments that `spans` locate in `bytes`. Returns `None` if a span is out of
+    /// bounds.
     #[inline]
     pub fn new(bytes: &'a [u8], spans: &'a [Span]) -> Option<Self> {
         let inside = |span: &Span| span.start <= span.end && span.end as usize <= bytes.len();
@@ -35,25 +36,26 @@ impl<'a> Args<'a> {
         self.spans.len()
     }
 
-    /// True when there is not even a name.
+    /// Returns true if there are no arguments, not even a command name.
     pub fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }
 
-    /// Argument `at`; an empty slice if there is none (the number of arguments is checked before).
+    /// Returns the argument at index `at`, or an empty slice if there is none. Intended for
+    /// commands whose arity has been checked.
     #[inline]
     pub fn at(&self, at: usize) -> &'a [u8] {
         self.get(at).unwrap_or_default()
     }
 
-    /// Argument `at`, if there is one.
+    /// Returns the argument at index `at`, if there is one.
     #[inline]
     pub fn get(&self, at: usize) -> Option<&'a [u8]> {
         let span = self.spans.get(at)?;
         self.bytes.get(span.start as usize..span.end as usize)
     }
 
-    /// All arguments from `from` on.
+    /// Iterates over the arguments, starting at index `from`.
     pub fn iter_from(
         &self,
         from: usize,
@@ -66,19 +68,19 @@ impl<'a> Args<'a> {
             .map(move |span| bytes.get(span.start as usize..span.end as usize).unwrap_or_default())
     }
 
-    /// The command that begins at argument `name_at` of this one.
+    /// Returns the arguments of a nested command whose name is at index `name_at`.
     #[must_use]
     pub fn inner(&self, name_at: usize) -> Self {
         Self { bytes: self.bytes, spans: self.spans.get(name_at..).unwrap_or_default() }
     }
 
-    /// Bytes of all arguments together.
+    /// Returns the total size of all arguments in bytes.
     pub fn payload_bytes(&self) -> usize {
         self.spans.iter().map(|span| (span.end - span.start) as usize).sum()
     }
 }
 
-/// Arguments with a buffer of their own: for commands that are queued in MULTI, or sent to another
+/// Arguments that own their buffer. Used for commands that are queued in MULTI or sent to another
 /// thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedArgs {
@@ -87,10 +89,10 @@ pub struct OwnedArgs {
 }
 
 impl OwnedArgs {
-    /// Copies `parts` (the name first) into one buffer.
+    /// Copies `parts`, starting with the command name, into one buffer.
     ///
     /// # Panics
-    /// `parts` together have more than 4 GiB. All limits are far below that.
+    /// The total size of `parts` exceeds 4 GiB. All request limits are far below that.
     pub fn new(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         let mut builder = ArgsBuilder::default();
         for part in parts {
@@ -99,7 +101,7 @@ impl OwnedArgs {
         builder.finish()
     }
 
-    /// Borrows them.
+    /// Borrows the arguments as [`Args`].
     pub fn as_args(&self) -> Args<'_> {
         Args { bytes: &self.bytes, spans: &self.spans }
     }

@@ -1,7 +1,7 @@
-//! What front-ends report to the audit log (`docs/decisions/0027`).
+//! Defines the records that front-ends write to the audit log (`docs/decisions/0027`).
 //!
-//! A [`Record`] names users, commands, keys and settings. It never holds a password or the value of
-//! a key: those are left out where the record is made.
+//! A [`Record`] contains the names of users, commands, keys and settings. It never contains a
+//! password or the value of a key: the code that creates the record omits them.
 
 use std::fmt::{Debug, Write as _};
 use std::sync::Arc;
@@ -20,22 +20,22 @@ const TARGET_BYTES_MAX: usize = 256;
 /// A longer detail is cut.
 const DETAIL_BYTES_MAX: usize = 16 * 1024;
 
-/// What a record is about.
+/// The category of an audit record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// The node has started.
     Start,
     /// A login has failed.
     Login,
-    /// A user lacks a right.
+    /// A request was denied because the user is missing a permission.
     Denial,
-    /// A change of users.
+    /// A change to ACL users.
     Users,
     /// A change of settings.
     Settings,
-    /// A change of members, or a request for one.
+    /// A membership change, or a request for one.
     Members,
-    /// A read of a backup or of the Raft log, which show the data of all users.
+    /// A read of a backup or of the Raft log, both of which expose the data of all users.
     Backup,
     /// FLUSHALL, FLUSHDB or SWAPDB.
     Flush,
@@ -44,7 +44,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The word in the log.
+    /// Returns the category's name in the audit log.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Start => "start",
@@ -60,14 +60,15 @@ impl Subject {
     }
 }
 
-/// How a request has ended.
+/// The result of an audited request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was executed.
+    /// The request succeeded.
     Ok,
-    /// It was refused, or has ended with an error.
+    /// The request was refused or returned an error.
     Failed,
-    /// It may have taken effect: the node could not tell, or the client left before the answer.
+    /// The request may have taken effect. The node could not determine the result, or the client
+    /// disconnected before the reply.
     Unknown,
 }
 
@@ -87,7 +88,7 @@ impl Outcome {
         if matches!(error, Error::Unknown { .. }) { Self::Unknown } else { Self::Failed }
     }
 
-    /// The word in the log.
+    /// Returns the outcome's name in the audit log.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -100,41 +101,41 @@ impl Outcome {
 /// The client that has made a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
-    /// `resp`, `http`, `etcd` or `tls`.
+    /// The client's protocol: `resp`, `http`, `etcd` or `tls`.
     pub protocol: &'static str,
-    /// Its `host:port`.
+    /// The client's `host:port`.
     pub addr: String,
-    /// Its user. `None` after a failed login under a name that no user has, because that may be a
-    /// password in the wrong place.
+    /// The client's user name. `None` after a failed login with an unknown name, because the client
+    /// may have sent a password as the name by mistake.
     pub user: Option<Bytes>,
 }
 
-/// The client of a session, and the log that records its flushes. Only the node can tell that a
-/// script has flushed.
+/// The client of a session, and the audit log that records the client's database flushes. The node
+/// writes these records, because a front-end cannot tell whether a script has flushed.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// The client.
+    /// The client that uses the session.
     pub actor: Actor,
-    /// The audit log of its node.
+    /// The audit log of the node to which the client is connected.
     pub audit: Audit,
 }
 
 /// One line of the audit log, without its time and outcome. Its size is limited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// What it is about.
+    /// The category of the record.
     pub subject: Subject,
-    /// `None` for something that the node reports by itself.
+    /// The client that made the request, or `None` for an event that the node itself reports.
     pub actor: Option<Actor>,
     /// The command or request, such as `acl|setuser`.
     pub action: String,
-    /// The database of the keys.
+    /// The logical database of the affected keys.
     pub db: Option<u8>,
-    /// The first keys, channels, users, settings or members.
+    /// The affected keys, channels, users, settings or members, up to a fixed number.
     pub targets: Vec<String>,
-    /// The number of further targets.
+    /// The number of targets omitted from `targets`.
     pub more_targets: usize,
-    /// Anything else worth knowing.
+    /// Additional information as free text.
     pub detail: Option<String>,
 }
 
@@ -145,7 +146,8 @@ impl Record {
         Self { subject, actor: None, action, db: None, targets, more_targets: 0, detail: None }
     }
 
-    /// A write with its keys. Internal commands get the names that clients know.
+    /// Creates the record for a write command, with the command's keys as targets. Internal
+    /// commands are recorded under the names that clients use.
     pub fn of_write(spec: &Spec, db: u8, args: Args<'_>) -> Self {
         let action = match spec.id {
             CommandId::KvPut => "set".to_owned(),
@@ -169,7 +171,7 @@ impl Record {
         Self { db: Some(db), ..Self::new(Subject::Write, action) }.on(keys)
     }
 
-    /// A denied command, with the key or channel that caused it.
+    /// Creates the record for a denied command, including the denied key or channel.
     pub fn of_denial(denied: Denied, spec: &Spec, args: Args<'_>) -> Self {
         let (lacks, at) = match denied {
             Denied::Command => ("command", None),
@@ -181,8 +183,9 @@ impl Record {
         record.on(at.map(|at| args.at(at))).with(lacks)
     }
 
-    /// An ACL SETUSER, with `***` in place of passwords and their hashes. The rules must be valid,
-    /// because an invalid one may be a password without its `>`, and would be logged.
+    /// Creates the record for an ACL SETUSER, replacing passwords and their hashes with `***`. The
+    /// rules must be valid, because an invalid rule may be a password without its `>`, and would be
+    /// logged.
     pub fn of_rules(user: &[u8], rules: impl Iterator<Item: AsRef<[u8]>>) -> Self {
         let hidden = rules.map(|rule| match rule.as_ref() {
             [sign @ (b'>' | b'<' | b'#' | b'!'), ..] => vec![*sign, b'*', b'*', b'*'],
@@ -192,23 +195,24 @@ impl Record {
         Self::new(Subject::Users, "acl|setuser").on([user]).with(rules)
     }
 
-    /// The record for a valid certificate with these names that did not log anybody in.
+    /// Creates the record for a valid client certificate whose `names` did not authenticate any
+    /// user.
     pub fn of_certificate(names: &[String], why: &str) -> Self {
         Self::new(Subject::Login, "certificate").on(names).with(why)
     }
 
-    /// A node that was behind has accepted a login, and has now learnt that it was wrong.
+    /// Creates the record for a login that a lagging node accepted and later found to be invalid.
     pub fn of_revoked_login() -> Self {
         Self::new(Subject::Login, "revoked")
     }
 
-    /// Names the client.
+    /// Sets the client that made the request.
     #[must_use]
     pub fn by(self, actor: Actor) -> Self {
         Self { actor: Some(actor), ..self }
     }
 
-    /// Names the targets.
+    /// Sets the record's targets, truncating long names and long lists.
     #[must_use]
     pub fn on(self, targets: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         let mut all = targets.into_iter().fuse();
@@ -217,15 +221,15 @@ impl Record {
         Self { targets, more_targets: all.count(), ..self }
     }
 
-    /// Adds the detail.
+    /// Sets the record's detail text, truncating it if necessary.
     #[must_use]
     pub fn with(self, detail: impl AsRef<[u8]>) -> Self {
         Self { detail: Some(printable(detail.as_ref(), DETAIL_BYTES_MAX)), ..self }
     }
 }
 
-/// The first `bytes_max` bytes as text that is safe on a terminal. Backslashes, control characters
-/// and bytes that are not UTF-8 become `\xNN`. `...` marks a cut.
+/// Converts the first `bytes_max` bytes to text that is safe to print on a terminal. Backslashes,
+/// control characters and invalid UTF-8 become `\xNN`. Truncated text ends with `...`.
 pub fn printable(bytes: &[u8], bytes_max: usize) -> String {
     fn escape(text: &mut String, bytes: &[u8]) {
         for byte in bytes {
@@ -252,21 +256,21 @@ pub fn printable(bytes: &[u8], bytes_max: usize) -> String {
     text
 }
 
-/// Where records go.
+/// A destination for audit records.
 ///
-/// Must: never wait for a device; count every record that it drops.
+/// Must: never block on I/O; count every dropped record.
 pub trait Sink: Debug + Send + Sync {
-    /// Takes a record.
+    /// Queues `record` for writing, together with its outcome.
     fn put(&self, record: &Record, outcome: Outcome);
     /// True if writes of data are to be recorded.
     fn wants_writes(&self) -> bool;
     /// False when so many records are queued that administrative requests must be refused.
     fn has_space(&self) -> bool;
-    /// Its figures.
+    /// Returns the audit log's statistics.
     fn stats(&self) -> AuditStats;
 }
 
-/// The figures of an audit log.
+/// The counters of an audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AuditStats {
     /// Lines that were written.
@@ -277,17 +281,18 @@ pub struct AuditStats {
     pub errors: u64,
 }
 
-/// The audit log of a node. By default there is none, and no record is even made.
+/// A handle to a node's audit log. The default value is disabled and does not even construct
+/// records.
 #[derive(Clone, Debug, Default)]
 pub struct Audit(Option<Arc<dyn Sink>>);
 
 impl Audit {
-    /// An audit log that ends in `sink`.
+    /// Creates an audit log that writes to `sink`.
     pub fn new(sink: Arc<dyn Sink>) -> Self {
         Self(Some(sink))
     }
 
-    /// True if there is an audit log.
+    /// Returns true if audit logging is enabled.
     pub fn is_on(&self) -> bool {
         self.0.is_some()
     }
@@ -297,32 +302,32 @@ impl Audit {
         self.0.as_ref().is_some_and(|sink| sink.wants_writes())
     }
 
-    /// Its figures.
+    /// Returns the audit log's statistics.
     pub fn stats(&self) -> AuditStats {
         self.0.as_ref().map(|sink| sink.stats()).unwrap_or_default()
     }
 
-    /// Records something that is over.
+    /// Records an event whose outcome is already known.
     pub fn note(&self, outcome: Outcome, record: impl FnOnce() -> Record) {
         if let Some(sink) = &self.0 {
             sink.put(&record(), outcome);
         }
     }
 
-    /// Begins the record of an administrator's request, before it is executed.
+    /// Opens the record for an administrative request. Call this before executing the request.
     ///
     /// # Errors
-    /// The log is full. The request must not be executed, because it would leave no trace.
+    /// The audit queue is full. The request must not be executed, because it could not be recorded.
     pub fn begin(&self, record: impl FnOnce() -> Record) -> Result<OpenRecord, Error> {
         if self.0.as_ref().is_some_and(|sink| !sink.has_space()) {
-            let reason = "this node can't write its audit log: check the log's destination, or use another \
-                 node";
+            let reason = "this node can't write its audit log: check the log's destination, or \
+                          use another node";
             return Err(Error::Overloaded { reason: reason.into() });
         }
         Ok(self.open(record))
     }
 
-    /// Begins the record of a write, if writes are recorded.
+    /// Opens the record for a write command, if auditing of writes is enabled.
     pub fn begin_write(&self, record: impl FnOnce() -> Record) -> OpenRecord {
         if self.wants_writes() { self.open(record) } else { OpenRecord::default() }
     }
@@ -332,14 +337,14 @@ impl Audit {
     }
 }
 
-/// A record that waits for its outcome. If it is dropped, the outcome is unknown: a client can't
-/// avoid the line by disconnecting.
+/// An audit record for a request in progress. Dropping it writes the record with the outcome
+/// `Unknown`, so a client cannot avoid auditing by disconnecting.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct OpenRecord(Option<Box<(Arc<dyn Sink>, Record)>>);
 
 impl OpenRecord {
-    /// Completes the record.
+    /// Writes the record with the given outcome.
     pub fn end(mut self, outcome: Outcome) {
         self.put(outcome);
     }

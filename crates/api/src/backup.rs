@@ -1,4 +1,4 @@
-//! A backup or an RDB file that a node sends, part by part.
+//! Defines the types with which a node streams a backup or an RDB export in chunks.
 
 pub mod archive;
 mod history;
@@ -14,38 +14,39 @@ pub use self::history::{
 };
 use crate::Error;
 
-/// A backup file that is being made: its parts, in order, as fast as the reader takes them.
+/// A backup file that is being streamed. Chunks are produced in order, as fast as the reader
+/// consumes them.
 #[derive(Debug)]
 pub struct Backup {
-    /// The log index of its state.
+    /// The log index of the state that the backup contains.
     pub index: u64,
-    /// The bytes of the file. If it is not complete, the last item is an error, unless the node's
-    /// thread has ended.
+    /// The chunks of the file. An incomplete file ends with an error item, unless the node's thread
+    /// has exited.
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
-/// The future of a backup. With [`Consistency::Linearizable`](crate::Consistency::Linearizable) it
-/// has everything that was acknowledged before the call. With
-/// [`Consistency::Stale`](crate::Consistency::Stale) it has this node's own state, and needs no
-/// majority.
+/// A future that resolves to a backup stream. With
+/// [`Consistency::Linearizable`](crate::Consistency::Linearizable), the backup contains every write
+/// acknowledged before the call. With [`Consistency::Stale`](crate::Consistency::Stale), the backup
+/// contains this node's local state and requires no majority.
 pub type Backing = Pin<Box<dyn Future<Output = Result<Backup, Error>>>>;
 
-/// Who is to load an RDB file.
+/// The server that will load the exported RDB file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Target {
-    /// Redis since 7.0, and Valkey, as far as they have a common form for the data.
+    /// Both Redis (7.0 and later) and Valkey, as far as they have a common encoding for the data.
     #[default]
     Any,
-    /// Today's Redis.
+    /// Current versions of Redis.
     Redis,
-    /// Redis 7.0 and 7.2, whose fields have no TTLs.
+    /// Redis 7.0 and 7.2, which do not support TTLs on hash fields.
     Redis7,
-    /// Valkey since 9.
+    /// Valkey 9 and later.
     Valkey,
 }
 
 impl Target {
-    /// All of them.
+    /// All export targets.
     pub const ALL: [Self; 4] = [Self::Any, Self::Redis, Self::Redis7, Self::Valkey];
 
     /// The target's name, as users write it.
@@ -60,16 +61,17 @@ impl Target {
     }
 }
 
-/// Which RDB file is wanted.
+/// The options of an RDB export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Export {
-    /// Who is to load it.
+    /// The server that will load the exported RDB file.
     pub target: Target,
-    /// The file holds only the libraries of functions, and no keys.
+    /// Whether to export only function libraries, without keys.
     pub is_functions_only: bool,
 }
 
 impl Export {
-    /// The auxiliary field that says how many versioned keys the file lacks, if any.
+    /// The name of the auxiliary RDB field that counts the versioned keys omitted from the export,
+    /// if there are any.
     pub const LEFT_OUT: &str = "quorate-versioned-keys-left-out";
 }

@@ -1,4 +1,5 @@
-//! One request to a session: a command or a transaction, and how to execute it.
+//! Defines the commands and transactions that are submitted to a session, with their consistency
+//! and idempotency options.
 
 use std::time::Duration;
 
@@ -6,20 +7,23 @@ use bytes::Bytes;
 
 use crate::{Args, OwnedArgs, Spec};
 
-/// How old the result of a read may be.
+/// The consistency level of a read, which determines whether the read can return stale data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// The session's setting, or else the node's default.
+    /// Uses the session's level, or the node's default if the session has none.
     #[default]
     Configured,
-    /// The state at some moment between call and reply; depends on no clock.
+    /// Returns the state at some instant between the request and the reply. This guarantee does not
+    /// depend on clocks.
     Linearizable,
-    /// As linearizable, as long as the *rates* of all clocks stay within the documented limit.
+    /// Relies on the leader's lease. Reads are linearizable as long as the clock *rates* of all
+    /// nodes stay within the documented limit.
     Lease,
-    /// This node's own state, never older than what the session has seen. With a limit, this is an
-    /// error when the node has not heard of a leader's state for longer.
+    /// Reads this node's local state, which may be stale but is never older than a state that the
+    /// session has already seen.
     Stale {
-        /// The limit; `None`: any age.
+        /// The read fails if the node has had no update from a leader for longer than this. `None`
+        /// accepts data of any age.
         max_staleness: Option<Duration>,
     },
 }
@@ -29,44 +33,45 @@ pub enum Consistency {
 pub struct Idempotency {
     /// The sender: an HTTP `Idempotency-Key` or the id of an embedded client.
     pub client: Bytes,
-    /// The number of the sender's request (0 for HTTP keys, which name only one request).
+    /// The sender's request number. Always 0 for an HTTP idempotency key, which identifies a single
+    /// request.
     pub sequence: u64,
 }
 
 /// A command to execute; its arguments are in the connection's buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// Its row in the command table. The number of arguments was already checked
-    /// ([`Spec::arity_fits`]).
+    /// The command's entry in the command table. The arity must already have been checked with
+    /// [`Spec::arity_fits`].
     pub spec: &'static Spec,
     /// The logical database, below [`crate::limits::DATABASES`].
     pub db: u8,
-    /// Its arguments, the name included.
+    /// The arguments, starting with the command name.
     pub args: Args<'a>,
-    /// For reads; ignored for writes.
+    /// The consistency level of a read. Ignored for writes.
     pub consistency: Consistency,
-    /// For writes that must not be repeated.
+    /// An optional idempotency key, which makes a retried write take effect only once.
     pub idempotency: Option<&'a Idempotency>,
 }
 
-/// A command with arguments of its own.
+/// A [`Call`] that owns its arguments.
 #[derive(Clone, Debug)]
 pub struct OwnedCall {
-    /// The command.
+    /// The command's entry in the command table.
     pub spec: &'static Spec,
     /// The number of the database.
     pub db: u8,
     /// The arguments, with the command's name first.
     pub args: OwnedArgs,
-    /// How current a read must be.
+    /// The consistency level of a read. Ignored for writes.
     pub consistency: Consistency,
-    /// The name under which a write takes effect only once.
+    /// An optional idempotency key, which makes a retried write take effect only once.
     pub idempotency: Option<Idempotency>,
 }
 
 impl OwnedCall {
-    /// A linearizable call in database 0; `None` when no command has that name or the number of
-    /// arguments is wrong.
+    /// Creates a linearizable call in database 0 from a command name and its arguments. Returns
+    /// `None` if the command is unknown or the arity is wrong.
     pub fn new(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<Self> {
         let args = OwnedArgs::new(parts);
         let spec = crate::command::lookup(args.as_args().at(0))?;
@@ -79,7 +84,7 @@ impl OwnedCall {
         })
     }
 
-    /// Borrows it.
+    /// Borrows the command as a [`Call`].
     pub fn as_call(&self) -> Call<'_> {
         Call {
             spec: self.spec,
@@ -96,7 +101,7 @@ impl OwnedCall {
 pub struct Watch {
     /// The logical database.
     pub db: u8,
-    /// The key.
+    /// The watched key.
     pub key: Bytes,
     /// The key's revision when it was watched; 0 when it did not exist.
     pub revision: u64,
@@ -106,11 +111,12 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// [`Watch::seen`] of a watch on the import instead of a key. No state has this revision.
+    /// A sentinel value of [`Watch::seen`] that marks a watch on the progress of an import instead
+    /// of a key. No real revision has this value.
     pub const OF_IMPORT: u64 = u64::MAX;
 
-    /// A watch that aborts the transaction unless the import's last step is `step`. With 0, it
-    /// aborts if any import is under way.
+    /// Creates a watch that aborts the transaction unless the last recorded import step is `step`.
+    /// With 0, the transaction aborts if any import is in progress.
     pub fn of_import(step: u64) -> Self {
         Self { db: 0, key: Bytes::new(), revision: step, seen: Self::OF_IMPORT }
     }
@@ -124,6 +130,6 @@ pub struct Transaction {
     /// The queued commands; `consistency` and `idempotency` of each are ignored. A SELECT inside of
     /// the transaction has already been resolved into `db`.
     pub calls: Vec<OwnedCall>,
-    /// Makes the transaction as a whole take effect only once.
+    /// An optional idempotency key, which makes a retried transaction take effect only once.
     pub idempotency: Option<Idempotency>,
 }

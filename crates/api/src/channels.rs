@@ -1,5 +1,5 @@
-//! Pub/sub: messages for whoever listens at the moment. They are delivered at most once, and in the
-//! order of each node that publishes.
+//! Defines the pub/sub interface. Messages are delivered at most once to the current subscribers,
+//! and messages published on the same node keep their order.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,21 +11,21 @@ use bytes::Bytes;
 use crate::limits::CHANNEL_BYTES_MAX;
 use crate::{Answer, Args, Error, KeyEvents, OwnedArgs, Reply, glob};
 
-/// The kind of a subscription's name.
+/// Whether a topic is a channel, a pattern or a shard channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
     /// One channel.
     Channel,
-    /// All channels whose names fit a glob pattern.
+    /// All channels whose names match a glob pattern.
     Pattern,
     /// One shard channel (SSUBSCRIBE). Patterns don't match these.
     ShardChannel,
 }
 
-/// What one subscribes to.
+/// A channel or pattern to which a client can subscribe.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Topic {
-    /// What the name stands for.
+    /// Whether a topic is a channel, a pattern or a shard channel.
     pub kind: TopicKind,
     /// The channel or the pattern.
     pub name: Bytes,
@@ -45,10 +45,10 @@ impl Topic {
         Ok(Self { kind, name: Bytes::copy_from_slice(name) })
     }
 
-    /// Checks that clients may publish here.
+    /// Checks that clients may publish to this topic.
     ///
     /// # Errors
-    /// It is a channel of Sentinel, to which only the node may publish.
+    /// The topic is a Sentinel event channel, to which only the node may publish.
     pub fn check_publishing(&self) -> Result<(), String> {
         if self.kind == TopicKind::Channel && SENTINEL_CHANNELS.contains(&&*self.name) {
             return Err(format!(
@@ -61,14 +61,14 @@ impl Topic {
     }
 }
 
-/// An event of Redis Sentinel, which a node tells its own subscribers.
+/// A Redis Sentinel event, which each node publishes to its local subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SentinelEvent {
-    /// Another member leads.
+    /// The leader has changed.
     SwitchMaster,
-    /// A member can't be reached.
+    /// A member has become unreachable.
     Down,
-    /// It can be reached again.
+    /// A previously unreachable member is reachable again.
     Up,
     /// A member has become a follower.
     Replica,
@@ -104,17 +104,18 @@ const SENTINEL_CHANNELS: [&[u8]; 9] = [
     b"+slave-reconf-done",
 ];
 
-/// What is published.
+/// A published pub/sub message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The channel: never [`TopicKind::Pattern`].
     pub topic: Topic,
-    /// What subscribers are told.
+    /// The message body.
     pub payload: Bytes,
 }
 
 impl Message {
-    /// The memory that it takes while queued. A fixed overhead makes tiny messages count, too.
+    /// Returns the memory accounted for the message while it is queued. A fixed overhead ensures
+    /// that tiny messages also count.
     #[must_use]
     pub fn weight(&self) -> usize {
         const OWN_BYTES: usize = 128;
@@ -125,25 +126,25 @@ impl Message {
 /// A message for one subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// The message, shared with all who hear it on this node.
+    /// The message, shared by all of its recipients on this node.
     pub message: Rc<Message>,
     /// The pattern that matched; `None` if the subscription is to the channel itself.
     pub pattern: Option<Bytes>,
 }
 
-/// The numbers of distinct topics that one connection, or all on this node, have subscribed to.
+/// The number of distinct subscribed topics of each kind, for one connection or for a whole node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicCounts {
-    /// Channels.
+    /// The number of channels (SUBSCRIBE).
     pub channels: usize,
-    /// Patterns.
+    /// The number of patterns (PSUBSCRIBE).
     pub patterns: usize,
-    /// Channels of SSUBSCRIBE.
+    /// The number of shard channels (SSUBSCRIBE).
     pub shard_channels: usize,
 }
 
 impl TopicCounts {
-    /// True when there are none.
+    /// Returns true if all counts are zero.
     #[must_use]
     pub fn is_zero(self) -> bool {
         self == Self::default()
@@ -159,26 +160,27 @@ impl TopicCounts {
     }
 }
 
-/// A question about the subscribers in the cluster. Its answer is the reply of a command.
+/// A query about the subscribers in the cluster. The result is the reply of the corresponding Redis
+/// command.
 #[derive(Clone, Debug)]
 pub enum Inquiry {
-    /// What PUBLISH would answer.
+    /// Counts the subscribers that would receive a message on this topic, as PUBLISH does.
     Receivers(Topic),
-    /// PUBSUB CHANNELS and SHARDCHANNELS.
+    /// Lists the channels that have subscribers (PUBSUB CHANNELS and SHARDCHANNELS).
     Topics {
-        /// Which of the two.
+        /// Selects regular channels or shard channels.
         kind: TopicKind,
-        /// Only names that match.
+        /// An optional glob pattern that filters the channel names.
         pattern: Option<Bytes>,
     },
-    /// PUBSUB NUMSUB and SHARDNUMSUB.
+    /// Counts the subscribers of the given channels (PUBSUB NUMSUB and SHARDNUMSUB).
     Subscribers {
-        /// Which of the two.
+        /// Selects regular channels or shard channels.
         kind: TopicKind,
-        /// The whole command: the names follow its first two words.
+        /// The complete PUBSUB command. The channel names start at index 2.
         command: OwnedArgs,
     },
-    /// PUBSUB NUMPAT.
+    /// Counts the subscribed patterns (PUBSUB NUMPAT).
     Patterns,
 }
 
@@ -199,14 +201,14 @@ impl Inquiry {
     }
 }
 
-/// An answer that is not there yet.
+/// A future that resolves to the reply of a pub/sub operation.
 pub type Telling = Pin<Box<dyn Future<Output = Answer>>>;
 
-/// An answer of the [`Channels`].
+/// The immediate or deferred reply of a [`Channels`] operation.
 pub enum Told {
-    /// The answer took little work, and is ready.
+    /// The operation was cheap, and its reply is ready.
     Now(Answer),
-    /// It takes more turns of the node's loop. The caller should let other tasks run.
+    /// The operation needs further event loop iterations. The caller should yield to other tasks.
     Later(Telling),
 }
 
@@ -223,25 +225,28 @@ fn number(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// The channels of a cluster, as a front-end on the node's thread sees them.
+/// The interface to cluster-wide pub/sub for the front-ends on the node's thread.
 pub trait Channels {
-    /// Hands a message to all subscribers of this node, then to the other members. Never blocks.
-    /// Returns how many subscribers there are in the cluster, as far as this node has heard.
+    /// Delivers a message to this node's subscribers and then forwards it to the other members.
+    /// Never blocks. Returns the number of subscribers in the cluster, as far as this node knows.
     ///
-    /// The work of counting them is unbounded, so front-ends use [`Channels::send`].
+    /// Counting the subscribers can take unbounded time, so front-ends use [`Channels::send`]
+    /// instead.
     fn publish(&self, message: Message) -> usize;
-    /// As [`Channels::publish`], with a bounded amount of work. Messages keep the order of the
-    /// calls, and are delivered even if nobody awaits the answer. [`Error::Overloaded`] means that
-    /// the message was not sent.
+    /// Like [`Channels::publish`], but does a bounded amount of work before returning. Messages are
+    /// delivered in call order, even if the reply is never awaited. [`Error::Overloaded`] means
+    /// that the message was not sent.
     fn send(&self, message: Message) -> Told {
         Told::Now(Ok(number(self.publish(message))))
     }
-    /// Hands an event to the subscribers of this node only, because every node tells its own. A
-    /// test double has no other nodes.
+    /// Publishes a Sentinel event to this node's subscribers only, because every node generates
+    /// these events itself. The default implementation is for test doubles, which have no other
+    /// nodes.
     fn announce(&self, event: SentinelEvent, text: Bytes) {
         self.publish(Message { topic: event.topic(), payload: text });
     }
-    /// Answers with a bounded amount of work, unlike [`Channels::topics`].
+    /// Executes a query about subscribers. Unlike [`Channels::topics`], this does a bounded amount
+    /// of work before returning.
     fn inquire(&self, inquiry: Inquiry) -> Told {
         let count = |kind, name: &[u8]| {
             self.subscribers(&Topic { kind, name: Bytes::copy_from_slice(name) })
@@ -264,8 +269,8 @@ pub trait Channels {
             Inquiry::Patterns => number(self.topics(TopicKind::Pattern, None).len()),
         }))
     }
-    /// True when so many subscriptions have changed that the node's loop should have a turn before
-    /// more do.
+    /// Returns true if so many subscriptions have changed that the caller should yield to the event
+    /// loop before changing more.
     fn is_busy(&self) -> bool {
         false
     }
@@ -273,12 +278,12 @@ pub trait Channels {
     fn enter(&self) -> Box<dyn Subscriber>;
     /// How many subscribers `topic` has in the cluster.
     fn subscribers(&self, topic: &Topic) -> usize;
-    /// Topics that have subscribers in the cluster: all of a kind, or those whose names fit
-    /// `pattern`.
+    /// Lists the topics of `kind` that have subscribers in the cluster, optionally filtered by the
+    /// glob `pattern`.
     fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes>;
     /// How many topics have subscribers on this node.
     fn counts(&self) -> TopicCounts;
-    /// The keyspace notifications that are published.
+    /// Returns the classes of keyspace notifications that are enabled.
     fn key_events(&self) -> KeyEvents;
 }
 
@@ -299,7 +304,8 @@ pub trait Subscriber {
     fn wake(&self, waker: &Waker);
 }
 
-/// A stand-in for a member that has no channels yet, and for the test doubles of front-ends.
+/// A no-op pub/sub implementation, used before a member's pub/sub is available and in front-end
+/// tests.
 #[derive(Clone, Copy, Debug)]
 pub struct NoChannels;
 

@@ -1,8 +1,9 @@
-//! The command table: one row per command feeds decoding, arity, flags, key positions, routing,
-//! COMMAND, COMMAND DOCS and `docs/reference/commands.md`.
+//! Defines the command table. Each command has one row, which determines its decoding, arity,
+//! flags, key positions and routing, and its entries in COMMAND, COMMAND DOCS and
+//! `docs/reference/commands.md`.
 //!
-//! The rows are in one file per family; [`lookup`] finds a row by name, [`by_id`] by the number
-//! that is in the log.
+//! Each command family has its own file. [`lookup`] finds a row by name, and [`by_id`] finds a row
+//! by the numeric ID stored in the log.
 
 mod bitmap;
 mod category;
@@ -37,7 +38,7 @@ pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 /// any in `command/released.txt`, because a node of a released version stops at an unknown command.
 struct Format(u64);
 
-/// No command has a higher format.
+/// The highest cluster format version that any command requires.
 pub const FORMAT_NEWEST: u64 = 4;
 
 /// The families in the order of the documentation.
@@ -144,7 +145,7 @@ fn row((family, row): (u8, u8)) -> Option<&'static Spec> {
     FAMILIES.get(usize::from(family).checked_sub(1)?)?.get(usize::from(row))
 }
 
-/// The row of `name`, in any case; `None` when no command has that name.
+/// Looks up a command by name, ignoring case.
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     if name.len() > NAME_BYTES_MAX {
         return None;
@@ -160,16 +161,17 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     }
 }
 
-/// The row with this number in the log; `None` for a number this version does not know.
+/// Looks up a command by the numeric ID stored in the log. Returns `None` if this version does not
+/// know the ID.
 #[inline]
 pub fn by_id(number: u16) -> Option<&'static Spec> {
     row(*BY_ID.get(usize::from(number))?)
 }
 
-/// The row of `id`.
+/// Returns the command table's row for `id`.
 ///
 /// # Panics
-/// Never: a test checks that every id has a row.
+/// Never: a test checks that every ID has a row.
 pub fn spec(id: CommandId) -> &'static Spec {
     by_id(id as u16).expect("every id has a row")
 }

@@ -1,4 +1,4 @@
-//! The text form of floating point numbers, the same in replies, in stored data and in scripts.
+//! Formats floating-point numbers identically for replies, stored data and scripts.
 
 /// `number` as an integer, if it is one and at most half of the largest `i64`: Redis writes all
 /// digits of these.
@@ -10,8 +10,7 @@ fn whole(number: f64) -> Option<i64> {
     (is_small && whole as f64 == number).then_some(whole)
 }
 
-/// A double in the form of Redis 7.2: the fewest digits that give the same number when they are
-/// read.
+/// Formats `number` as Redis 7.2 does, with the fewest digits that parse back to the same value.
 pub fn double(number: f64) -> String {
     if number.is_nan() {
         return "nan".to_owned();

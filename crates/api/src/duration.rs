@@ -1,5 +1,5 @@
-//! Times as people write them: `30s`, `1h30m`, `2 days`. Every flag, setting and route reads them
-//! here.
+//! Parses and formats durations such as `30s`, `1h30m` and `2 days` for all flags, settings and
+//! HTTP routes.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 pub const MILLISECOND: Duration = Duration::from_millis(1);
 /// A second.
 pub const SECOND: Duration = Duration::from_secs(1);
-/// A hundred years. A longer time is probably in the wrong unit.
+/// The longest accepted duration, 100 years. A longer value probably uses the wrong unit.
 pub const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The units in milliseconds, the largest first. The first name of each is the one that is shown.
@@ -23,11 +23,11 @@ const UNITS: [(u64, &[&str]); 6] = [
 const FORMS: &str =
     "it must be a time with the units ms, s, m, h, d or w, as in 30m, 1.5h or 1h30m";
 
-/// The time in `text`, in whole milliseconds. A number alone counts in the unit `plain`; without
-/// one, only 0 may go without a unit.
+/// Parses a duration with millisecond resolution. A number without a unit is multiplied by `plain`.
+/// If `plain` is `None`, every value except 0 requires a unit.
 ///
 /// # Errors
-/// It is not a time within `range`; the text tells what it must be.
+/// `text` is not a duration within `range`. The message describes the accepted values.
 pub fn parse(
     text: &str,
     plain: Option<Duration>,
@@ -44,10 +44,10 @@ pub fn parse(
     })
 }
 
-/// As [`parse`], for a time that is kept in seconds.
+/// Like [`parse`], but for a setting that is stored in whole seconds.
 ///
 /// # Errors
-/// Also if it has a fraction of a second.
+/// [`parse`] fails, or the duration includes a fraction of a second.
 pub fn parse_seconds(
     text: &str,
     plain: Option<Duration>,
@@ -59,7 +59,8 @@ pub fn parse_seconds(
         .ok_or_else(|| "it must be in whole seconds".to_owned())
 }
 
-/// `time` as a setting would give it, without weeks: `1h30m`, `14d`.
+/// Formats `time` in the syntax of settings, such as `1h30m` or `14d`. The largest unit used is
+/// days.
 pub fn show(time: Duration) -> String {
     let mut left = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut text = String::new();

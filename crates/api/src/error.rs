@@ -1,15 +1,17 @@
-//! A failure of this node, never of the command. There are few kinds, and each tells what the
-//! caller should do.
+//! Defines node-level failures, as opposed to the error replies of commands. Each kind of failure
+//! tells the caller whether and where to retry.
 
 use std::borrow::Cow;
 
-/// Why there is no reply. Applying an entry never returns one of these.
+/// A failure that prevented the node from returning a command's reply. Applying a log entry never
+/// produces this error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Nothing was changed and nothing will be: safe to retry, here or elsewhere.
+    /// The request has had no effect and never will. It is safe to retry on this node or on another
+    /// node.
     #[error("not applied: {reason}")]
     NotApplied {
-        /// The reason.
+        /// Why the request was not applied.
         reason: Cow<'static, str>,
         /// The client address of a member that may be able to answer.
         hint: Option<String>,
@@ -21,17 +23,17 @@ pub enum Error {
         /// Why the outcome is unknown.
         reason: Cow<'static, str>,
     },
-    /// Nothing was changed; retry later, slower.
+    /// The node is overloaded, and the request had no effect. Retry later at a lower rate.
     #[error("overloaded: {reason}")]
     Overloaded {
         /// The limit that was reached.
         reason: Cow<'static, str>,
     },
-    /// This node has stopped for good (until it is restarted): retry elsewhere. Nothing was
-    /// changed.
+    /// This node has stopped and will serve no requests until it is restarted. The request had no
+    /// effect. Retry on another node.
     #[error("stopped: {reason}")]
     Stopped {
-        /// Why it stopped.
+        /// Why the node stopped.
         reason: Cow<'static, str>,
     },
 }
@@ -44,11 +46,12 @@ const LOADING: &str = "this node is reading its data back";
 /// Why a member refuses a request for data that it has given up, or has never had.
 const MOVED: &str = "this member does not serve these keys: retry, and see `quorate shard list`";
 
-/// Why writes are refused while the leader's disk is full.
+/// The error message for writes that are refused because the leader's disk is full.
 pub const DISK_FULL: &str = "the disk of the leader is full, or too small for more data; \
     delete data, or free space on it: writes then resume by themselves";
-/// Why a request is refused that may have killed the leader. It does not go to the next leader
-/// unless its client sends it again.
+/// The error message for a request that the leader was processing when it became unreachable. The
+/// request may have crashed the leader, so it is sent to the next leader only if the client
+/// retries.
 pub const LEADER_SILENT: &str = "the leader went silent while it had this request; retry";
 
 impl Error {
@@ -57,12 +60,13 @@ impl Error {
         matches!(self, Self::NotApplied { reason, .. } if reason == DISK_FULL)
     }
 
-    /// True if it was refused with [`LEADER_SILENT`]. A front-end must not repeat it by itself.
+    /// Returns true if the request was refused with [`LEADER_SILENT`]. The request may have crashed
+    /// the leader, so a front-end must not retry it automatically.
     pub fn is_suspect(&self) -> bool {
         matches!(self, Self::NotApplied { reason, .. } if reason == LEADER_SILENT)
     }
 
-    /// Not applied: the node is still loading its data after a start.
+    /// Creates the `NotApplied` error of a node that is still loading its data at startup.
     pub fn loading() -> Self {
         Self::not_applied(LOADING)
     }
@@ -72,7 +76,7 @@ impl Error {
         matches!(self, Self::NotApplied { reason, .. } if reason == LOADING)
     }
 
-    /// Not applied: a script takes long.
+    /// Creates the `NotApplied` error for a write that is blocked by a long-running script.
     pub fn busy() -> Self {
         Self::not_applied(BUSY)
     }
@@ -82,8 +86,8 @@ impl Error {
         matches!(self, Self::NotApplied { reason, .. } if reason == BUSY)
     }
 
-    /// Not applied: another shard has the keys, or the member is leaving its shard. The router
-    /// repeats such a request where the keys are.
+    /// Creates the `NotApplied` error of a member whose shard does not own the keys, or that is
+    /// leaving its shard. The router retries such a request on the current owner of the keys.
     pub fn moved() -> Self {
         Self::not_applied(MOVED)
     }
@@ -93,12 +97,12 @@ impl Error {
         matches!(self, Self::NotApplied { reason, .. } if reason == MOVED)
     }
 
-    /// Not applied, without a hint.
+    /// Creates a `NotApplied` error without the address of an alternative member.
     pub fn not_applied(reason: impl Into<Cow<'static, str>>) -> Self {
         Self::NotApplied { reason: reason.into(), hint: None }
     }
 
-    /// Unknown.
+    /// Creates an error for a request whose outcome is unknown.
     pub fn unknown(reason: impl Into<Cow<'static, str>>) -> Self {
         Self::Unknown { reason: reason.into() }
     }

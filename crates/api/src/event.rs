@@ -1,55 +1,56 @@
-//! Events of a cluster, for those who watch it: changes of members and leaders, members that are
-//! silent, and flushes.
+//! Defines the cluster events that operators can follow, such as membership and leadership changes,
+//! unreachable members and database flushes.
 
 use crate::shards::ShardId;
 
-/// Kinds of events.
+/// The type of a cluster event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// A node was added, without a vote.
+    /// A node was added as a learner.
     MemberAdded,
-    /// A member has received a vote.
+    /// A learner was promoted to voter.
     MemberPromoted,
-    /// A member has lost its vote, and stays as a learner.
+    /// A voter was demoted to learner.
     MemberDemoted,
-    /// A member was removed for good.
+    /// A member was removed permanently.
     MemberRemoved,
     /// A member has new addresses.
     MemberMoved,
-    /// This node can't reach a member any more.
+    /// A member has become unreachable from this node.
     MemberSilent,
-    /// A member that was unreachable is back.
+    /// A previously unreachable member is reachable again.
     MemberBack,
-    /// Another member leads, or none.
+    /// The leader has changed, or there is no leader any more.
     LeaderChanged,
-    /// From now on, the cluster writes a newer format.
+    /// The cluster has upgraded to a newer format version.
     FormatRaised,
-    /// A member's disk is too slow for it to lead.
+    /// A member's disk is too slow for the member to be the leader.
     DiskSlow,
-    /// The policy for members was set, changed or removed.
+    /// The member policy was set, changed or removed.
     PolicyChanged,
-    /// The leader has taken a step because of that policy. The text has the reason.
+    /// The leader has made a change to enforce the member policy. The event text contains the
+    /// reason.
     PolicyStep,
     /// FLUSHALL or FLUSHDB was applied.
     Flushed,
     /// SWAPDB was applied.
     Swapped,
-    /// A shard has begun to move between machines. The text has the reason.
+    /// A shard replica has started moving to another node. The event text contains the reason.
     ShardMoving,
-    /// That move is over.
+    /// The move of a shard replica has finished.
     ShardMoved,
-    /// The root has the plan of a split. The text has the reason.
+    /// The root group has stored the plan for a split. The event text contains the reason.
     SplitPlanned,
-    /// Its parent has given the slots up.
+    /// The parent group of a split has released the slots of the new shard.
     SplitMade,
-    /// Its child is a shard.
+    /// The split has completed, and the new shard serves its slots.
     SplitEnded,
-    /// Its parent keeps the slots, or has taken them back.
+    /// The split was cancelled. The parent group keeps the slots or has taken them back.
     SplitCancelled,
 }
 
 impl EventKind {
-    /// Every kind.
+    /// All event kinds.
     pub const ALL: [Self; 20] = [
         Self::MemberAdded,
         Self::MemberPromoted,
@@ -78,7 +79,7 @@ impl EventKind {
         matches!(self, Self::Flushed | Self::Swapped)
     }
 
-    /// The word for streams and logs.
+    /// Returns the event's name as shown in event streams and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::MemberAdded => "member-added",
@@ -108,30 +109,30 @@ impl EventKind {
 /// An event, as one node has seen it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The number of the event, counted by this node from 1 since its start.
+    /// The event's sequence number on this node. Numbering restarts at 1 when the node restarts.
     pub number: u64,
-    /// The node's wall clock at that time, in Unix milliseconds.
+    /// The node's wall-clock time when the event occurred, in Unix milliseconds.
     pub wall_ms: u64,
-    /// The log entry that caused it; 0 if there was none, in which case other nodes may have seen
-    /// the event differently.
+    /// The index of the log entry that caused the event, or 0 if no entry caused it. Other nodes
+    /// may see an event without an index differently.
     pub index: u64,
     /// The kind of event.
     pub kind: EventKind,
     /// The affected member; empty if there is none.
     pub member: String,
-    /// The event as a sentence.
+    /// A human-readable description of the event.
     pub text: String,
-    /// The shards in which it has happened, in order; none if it is about the root or the machines.
-    /// Such an event has no `index`.
+    /// The sorted IDs of the shards in which the event occurred, or empty for an event about the
+    /// root group or the nodes. An event in shards has no `index`.
     pub shards: Vec<ShardId>,
 }
 
-/// The position of a reader of events.
+/// A reader's position in a node's event stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EventPlace {
-    /// A number for this run of the node, because events are counted again after each start.
+    /// Identifies one run of the node's process, because event numbering restarts with the node.
     pub run: u64,
-    /// The last event that was read.
+    /// The sequence number of the last event that was read.
     pub number: u64,
 }
 

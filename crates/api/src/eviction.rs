@@ -1,5 +1,5 @@
-//! Which keys are deleted when the data exceeds the memory limit: Redis' `maxmemory-policy`, and
-//! the settings that tune it.
+//! Defines Redis' `maxmemory-policy` and its tuning settings, which select the keys to evict when
+//! the data exceeds the memory limit.
 
 use std::ops::RangeInclusive;
 
@@ -7,14 +7,14 @@ use std::ops::RangeInclusive;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EvictionPolicy {
-    /// None: writes that grow the data are refused.
+    /// No keys are evicted. At the memory limit, writes that add data are refused.
     #[default]
     NoEviction,
-    /// Any key, in this order.
+    /// Any key can be evicted, in the given order.
     AllKeys(EvictionOrder),
-    /// Keys with a time to live, in this order.
+    /// Only keys with a TTL are evicted, in the given order.
     Volatile(EvictionOrder),
-    /// Keys with a time to live, the one that expires next first.
+    /// Only keys with a TTL are evicted, starting with the key that expires soonest.
     VolatileTtl,
 }
 
@@ -22,13 +22,13 @@ pub enum EvictionPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EvictionOrder {
-    /// The least recently used.
+    /// Evicts the least recently used keys first.
     Lru,
-    /// The least frequently used.
+    /// Evicts the least frequently used keys first.
     Lfu,
-    /// The least recently modified.
+    /// Evicts the least recently modified keys first.
     Lrm,
-    /// Any.
+    /// Evicts keys at random.
     Random,
 }
 
@@ -47,29 +47,29 @@ impl EvictionPolicy {
         ("volatile-ttl", Self::VolatileTtl),
     ];
 
-    /// The policy with this name, in any case.
+    /// Parses a policy name, ignoring case.
     pub fn parse(name: &[u8]) -> Option<Self> {
         let is_it = |(known, _): &&(&str, Self)| name.eq_ignore_ascii_case(known.as_bytes());
         Self::NAMES.iter().find(is_it).map(|(_, policy)| *policy)
     }
 
-    /// Its name.
+    /// Returns the policy's name, such as `allkeys-lru`.
     pub fn name(self) -> &'static str {
         Self::NAMES.iter().find(|(_, policy)| *policy == self).map_or("", |(name, _)| name)
     }
 
-    /// True unless it is `noeviction`.
+    /// Returns true for every policy except `noeviction`.
     #[inline]
     pub fn evicts(self) -> bool {
         self != Self::NoEviction
     }
 
-    /// True when it spares keys without a time to live.
+    /// Returns true if the policy evicts only keys with a TTL.
     pub fn is_volatile(self) -> bool {
         matches!(self, Self::Volatile(_) | Self::VolatileTtl)
     }
 
-    /// Its order; `None` for `noeviction` and `volatile-ttl`.
+    /// Returns the policy's eviction order, or `None` for `noeviction` and `volatile-ttl`.
     pub fn order(self) -> Option<EvictionOrder> {
         match self {
             Self::AllKeys(order) | Self::Volatile(order) => Some(order),
@@ -78,22 +78,24 @@ impl EvictionPolicy {
     }
 }
 
-/// The settings of eviction. All members share them through the log.
+/// The eviction settings, which are replicated to all members through the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EvictionSettings {
-    /// `maxmemory-policy`.
+    /// The eviction policy (`maxmemory-policy`).
     pub policy: EvictionPolicy,
-    /// `maxmemory-samples`: so many keys are compared for each one that is evicted.
+    /// The number of keys sampled for each eviction (`maxmemory-samples`).
     pub samples: u32,
-    /// `lfu-log-factor`: the higher it is, the more uses it takes to raise a key's counter by one.
+    /// The `lfu-log-factor` setting. With a higher value, more accesses are needed to increment a
+    /// key's LFU counter.
     pub lfu_log_factor: u32,
-    /// `lfu-decay-time`: the counter falls by one in so many minutes; 0: never.
+    /// The number of minutes after which a key's LFU counter is decremented (`lfu-decay-time`). 0
+    /// disables decay.
     pub lfu_decay_minutes: u32,
 }
 
 impl Default for EvictionSettings {
-    /// As in Redis.
+    /// Returns the same defaults as Redis.
     fn default() -> Self {
         let policy = EvictionPolicy::NoEviction;
         Self { policy, samples: 5, lfu_log_factor: 10, lfu_decay_minutes: 1 }
@@ -101,15 +103,15 @@ impl Default for EvictionSettings {
 }
 
 impl EvictionSettings {
-    /// The name of the policy in CONFIG.
+    /// The name of the CONFIG parameter that selects the eviction policy.
     pub const POLICY: &str = "maxmemory-policy";
     const SAMPLES: &str = "maxmemory-samples";
     const LOG_FACTOR: &str = "lfu-log-factor";
     const DECAY_TIME: &str = "lfu-decay-time";
-    /// The names of all settings in CONFIG.
+    /// The names of all CONFIG parameters for eviction.
     pub const NAMES: [&str; 4] = [Self::POLICY, Self::SAMPLES, Self::LOG_FACTOR, Self::DECAY_TIME];
 
-    /// Each name with its value.
+    /// Returns the name and current value of each setting.
     pub fn pairs(self) -> [(&'static str, String); 4] {
         [
             (Self::POLICY, self.policy.name().to_owned()),
@@ -119,10 +121,10 @@ impl EvictionSettings {
         ]
     }
 
-    /// Changes the setting `name`, one of [`EvictionSettings::NAMES`].
+    /// Changes the setting `name`, which must be one of [`EvictionSettings::NAMES`].
     ///
     /// # Errors
-    /// Why the value or the name is not possible, in the words of Redis.
+    /// The name or the value is invalid. Messages about values are worded as in Redis.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         const INTEGERS: RangeInclusive<u32> = 0..=i32::MAX.unsigned_abs();
         match name {

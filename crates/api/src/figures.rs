@@ -1,6 +1,7 @@
-//! The list of a node's figures, from which `/metrics` and `INFO metrics` are made.
+//! Collects the metrics that a node reports in `/metrics` and `INFO metrics`.
 //!
-//! No label comes from a client: each of its values would be a series in Prometheus for ever.
+//! Label values never come from clients, because each distinct value would create a permanent
+//! Prometheus series.
 
 mod of_shards;
 mod of_status;
@@ -11,27 +12,27 @@ use std::time::Duration;
 
 use crate::Histogram;
 
-/// The time of each fsync of the log.
+/// The name of the metric for log fsync latency.
 pub const FSYNC: &str = "log_fsync_duration_seconds";
-/// The time until a batch of writes is committed and applied.
+/// The name of the metric for the time until a batch of writes is committed and applied.
 pub const COMMIT: &str = "commit_duration_seconds";
-/// The time for applying each entry.
+/// The name of the metric for the time needed to apply a log entry.
 pub const APPLY: &str = "apply_duration_seconds";
-/// The time of a round trip to each member.
+/// The name of the metric for the round-trip time to each member.
 pub const ROUND_TRIP: &str = "member_round_trip_seconds";
-/// By how much the wall clock of each member is ahead of this node's.
+/// The name of the metric for how far each member's wall clock is ahead of this node's clock.
 pub const CLOCK_AHEAD: &str = "member_clock_ahead_seconds";
-/// The slowest recent write of each member.
+/// The name of the metric for each member's slowest recent disk write.
 pub const DISK_DELAY: &str = "member_disk_delay_seconds";
 
-/// The kinds of Prometheus.
+/// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// It only grows.
+    /// A value that only increases.
     Counter,
-    /// Durations.
+    /// A distribution of durations.
     Histogram,
 }
 
@@ -50,20 +51,21 @@ pub type Labels = Vec<(&'static str, String)>;
 /// One metric.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// Its name, without `quorate_`.
+    /// The metric's name without the `quorate_` prefix.
     pub name: &'static str,
-    /// What it means.
+    /// The metric's help text.
     pub help: &'static str,
-    /// Its kind.
+    /// The Prometheus metric type.
     pub kind: Kind,
-    /// Its values, which differ in their labels. There are none if nothing is known.
+    /// The metric's samples, one per label set. Empty if no value is known.
     pub samples: Vec<(Labels, Value)>,
-    /// The values of the shards, if it is about one Raft group; `samples` are then the root's.
-    /// Their last label is `shard`.
+    /// The per-shard samples, whose last label is `shard`. If a metric describes a single Raft
+    /// group, `samples` contains the values of the root group.
     pub of_shards: Vec<(Labels, Value)>,
 }
 
-/// The list. Samples are added to the figure that was begun last.
+/// A list of metrics. New samples are added to the metric that was most recently started with
+/// [`Figures::begin`].
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     own: Vec<Figure>,
@@ -71,18 +73,18 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Adds figures under the names that another program has for them. They get no prefix, and are
-    /// only in `/metrics`.
+    /// Adds metrics under the names that another product uses for them. These aliases have no
+    /// `quorate_` prefix and appear only in `/metrics`.
     pub fn add_aliases(&mut self, aliases: Self) {
         self.aliases.extend(aliases.own);
     }
 
-    /// The figures that repeat others under the names of another product.
+    /// Returns the metrics that duplicate other metrics under the names of another product.
     pub fn aliases(&self) -> &[Figure] {
         &self.aliases
     }
 
-    /// All figures except the aliases, in the order in which they were begun.
+    /// Returns all metrics except aliases, in insertion order.
     pub fn all(&self) -> &[Figure] {
         &self.own
     }
@@ -92,29 +94,29 @@ impl Figures {
         self.own.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
     }
 
-    /// The numbers of the figure `name`, each with the value of its first label.
+    /// Returns the numeric samples of the metric `name`, each with the value of its first label.
     pub fn numbers<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
         self.samples(name).iter().filter_map(number)
     }
 
-    /// The same, with those of the shards.
+    /// Like [`Figures::numbers`], but includes the per-shard samples.
     pub fn numbers_of_all<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
         let figure = self.own.iter().find(|figure| figure.name == name).into_iter();
         figure.flat_map(|it| it.samples.iter().chain(&it.of_shards)).filter_map(number)
     }
 
-    /// The sum of the whole numbers of the figure `name`; `None` if it has none.
+    /// Returns the sum of the integer samples of the metric `name`, or `None` if there are none.
     pub fn sum(&self, name: &str) -> Option<u64> {
         self.numbers(name).map(|(_, number)| number).reduce(u64::saturating_add)
     }
 
-    /// The value of `label` in the first sample of the figure `name`.
+    /// Returns the value of `label` in the first sample of the metric `name`.
     pub fn label(&self, name: &str, label: &str) -> Option<&str> {
         let (labels, _) = self.samples(name).first()?;
         labels.iter().find(|(it, _)| *it == label).map(|(_, value)| value.as_str())
     }
 
-    /// The histograms of the figure `name`, each with the value of its first label.
+    /// Returns the histogram samples of the metric `name`, each with the value of its first label.
     pub fn histograms(&self, name: &str) -> impl Iterator<Item = (&str, &Histogram)> {
         self.samples(name).iter().filter_map(|(labels, value)| match value {
             Value::Durations(histogram) => Some((first(labels), histogram)),
@@ -122,27 +124,27 @@ impl Figures {
         })
     }
 
-    /// Begins a figure.
+    /// Starts a new metric, to which subsequent samples are added.
     pub fn begin(&mut self, name: &'static str, kind: Kind, help: &'static str) {
         self.own.push(Figure { name, help, kind, samples: Vec::new(), of_shards: Vec::new() });
     }
 
-    /// Adds a number.
+    /// Adds a numeric sample to the most recently started metric.
     pub fn labelled(&mut self, labels: &[(&'static str, &str)], number: impl Display) {
         self.add(labels, Value::Number(number.to_string()));
     }
 
-    /// Adds a histogram.
+    /// Adds a histogram sample to the most recently started metric.
     pub fn durations(&mut self, labels: &[(&'static str, &str)], histogram: &Histogram) {
         self.add(labels, Value::Durations(histogram.clone()));
     }
 
-    /// A gauge without labels.
+    /// Adds a gauge with one unlabelled sample.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, number: impl Display) {
         self.gauge_if_known(name, help, Some(number));
     }
 
-    /// The same for a number that may be unknown.
+    /// Adds an unlabelled gauge, which has no sample if `number` is `None`.
     pub fn gauge_if_known(
         &mut self,
         name: &'static str,
@@ -153,13 +155,13 @@ impl Figures {
         number.into_iter().for_each(|number| self.labelled(&[], number));
     }
 
-    /// A counter without labels.
+    /// Adds a counter with one unlabelled sample.
     pub fn counter(&mut self, name: &'static str, help: &'static str, number: impl Display) {
         self.begin(name, Kind::Counter, help);
         self.labelled(&[], number);
     }
 
-    /// A histogram without labels.
+    /// Adds a histogram with one unlabelled sample.
     pub fn histogram(&mut self, name: &'static str, help: &'static str, histogram: &Histogram) {
         self.begin(name, Kind::Histogram, help);
         self.durations(&[], histogram);
@@ -182,7 +184,7 @@ fn first(labels: &Labels) -> &str {
     labels.first().map_or("", |(_, value)| value)
 }
 
-/// A duration as a number of seconds, to the microsecond.
+/// Formats `duration` in seconds, with microsecond precision.
 pub fn seconds(duration: Duration) -> String {
     format!("{}.{:06}", duration.as_secs(), duration.subsec_micros())
 }

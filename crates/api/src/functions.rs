@@ -1,4 +1,5 @@
-//! Libraries of functions (FUNCTION LOAD), as they pass from Lua into the state.
+//! Represents function libraries (FUNCTION LOAD) as they are passed from the Lua interpreter to the
+//! state machine.
 
 use std::time::Duration;
 
@@ -7,68 +8,69 @@ use bytes::Bytes;
 use crate::limits::LIBRARIES_BYTES_MAX;
 use crate::reply::{ErrorCode, ReplyError};
 
-/// The bytes that each library and each function count towards the limit, besides their texts.
+/// The fixed overhead that each library and each function counts towards [`LIBRARIES_BYTES_MAX`].
 pub const OVERHEAD_BYTES: usize = 256;
 
 /// The error for deleting a library that does not exist.
 pub const NOT_FOUND: &str = "Library not found";
 
-/// Takes the place of a [`Policy`] on the way to the leader, in a cluster with shards: as
-/// [`Policy::Append`], but it is no error if all libraries are there with the same code.
+/// A keyword that is sent to the leader instead of a [`Policy`] in a sharded cluster. It behaves
+/// like [`Policy::Append`], but also succeeds if all of the libraries already exist with identical
+/// code.
 pub const REPEAT: &[u8] = b"REPEAT";
 
-/// A library whose top level has run.
+/// A function library whose top-level code has been executed to register its functions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {
-    /// Its name, from the first line of its code.
+    /// The library's name, taken from the first line of its code.
     pub name: Bytes,
-    /// The SHA-1 of its code, in hexadecimal digits.
+    /// The SHA-1 hash of the library's code, in hexadecimal.
     pub sha: [u8; 40],
-    /// Its code, with the first line.
+    /// The library's source code, including the first line.
     pub code: Bytes,
-    /// What it has registered.
+    /// The functions that the library has registered.
     pub functions: Vec<Definition>,
 }
 
-/// What a library says of one function.
+/// The metadata with which a library has registered a function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// Its name, which callers may write in any case.
+    /// The function's name, which is case-insensitive in calls.
     pub name: Bytes,
-    /// For FUNCTION LIST.
+    /// The description that FUNCTION LIST shows.
     pub description: Option<Bytes>,
-    /// The names of its flags, with commas between them.
+    /// The function's flags, separated by commas.
     pub flags: Bytes,
 }
 
 impl Definition {
-    /// What it counts towards [`LIBRARIES_BYTES_MAX`].
+    /// Returns the size that this function counts towards [`LIBRARIES_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         OVERHEAD_BYTES + self.name.len() + self.description.as_ref().map_or(0, Bytes::len)
     }
 }
 
 impl Library {
-    /// What it counts towards [`LIBRARIES_BYTES_MAX`].
+    /// Returns the size that this library and its functions count towards [`LIBRARIES_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         let functions: usize = self.functions.iter().map(Definition::bytes).sum();
         OVERHEAD_BYTES + self.code.len() + functions
     }
 }
 
-/// What becomes of the libraries that are there when others are added.
+/// Specifies how existing libraries are treated when libraries are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// They stay, and one of the same name is an error.
+    /// Keeps existing libraries, and fails if a name is already in use.
     Append,
-    /// Those of the same names are removed.
+    /// Replaces existing libraries that have the same names.
     Replace,
-    /// All are removed.
+    /// Removes all existing libraries first.
     Flush,
 }
 
 impl Policy {
-    /// Its word in FUNCTION RESTORE, and in the log.
+    /// Returns the policy's keyword in FUNCTION RESTORE and in the log.
     pub fn word(self) -> &'static [u8] {
         match self {
             Self::Append => b"APPEND",
@@ -77,21 +79,21 @@ impl Policy {
         }
     }
 
-    /// Parses a policy's word, in any case.
+    /// Parses a policy keyword, ignoring case.
     pub fn from_word(word: &[u8]) -> Option<Self> {
         let all = [Self::Append, Self::Replace, Self::Flush];
         all.into_iter().find(|policy| policy.word().eq_ignore_ascii_case(word))
     }
 }
 
-/// A function that runs beside the loop, for FUNCTION STATS.
+/// A function that is running on a worker thread, as reported by FUNCTION STATS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
-    /// Its name.
+    /// The function's name.
     pub name: Bytes,
-    /// The command that has called it; a long one is cut.
+    /// The command that called the function, truncated if it is long.
     pub command: Vec<Bytes>,
-    /// How long it has run.
+    /// How long the function has been running.
     pub duration: Duration,
 }
 
@@ -100,7 +102,7 @@ pub fn not_found() -> ReplyError {
     ReplyError { code: ErrorCode::Err, message: "Function not found".into() }
 }
 
-/// Why libraries are refused for their size.
+/// Returns the error message for libraries that exceed the total size limit.
 pub fn too_large() -> String {
     format!(
         "all libraries together have at most {LIBRARIES_BYTES_MAX} bytes; make this smaller, or \

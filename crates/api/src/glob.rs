@@ -1,8 +1,9 @@
-//! Glob patterns, exactly as in Redis' `stringmatchlen`, including its special cases.
+//! Matches glob patterns exactly like Redis' `stringmatchlen`, including its special cases.
 //!
-//! `*` any bytes, `?` one byte, `[abc]`, `[a-c]`, `[^a]`, `\x` a literal byte. Redis tries every
-//! `*` again for each one before it. Here only the last `*` is tried again, which gives the same
-//! answers. If even that takes long, the pattern is compiled.
+//! `*` matches any bytes and `?` matches one byte. `[abc]`, `[a-c]` and `[^a]` are character
+//! classes, and `\x` is a literal byte. Redis backtracks to every `*`. This module backtracks only
+//! to the last `*`, which gives the same results. If that is still slow, the pattern is compiled
+//! into an automaton.
 
 mod automaton;
 
@@ -20,7 +21,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     Pattern::new(pattern).matches(text)
 }
 
-/// A pattern for many texts. It is compiled at most once.
+/// A glob pattern for repeated matching. The pattern is compiled at most once.
 #[derive(Debug)]
 pub struct Pattern<'a> {
     bytes: &'a [u8],
@@ -28,12 +29,12 @@ pub struct Pattern<'a> {
 }
 
 impl<'a> Pattern<'a> {
-    /// The pattern with these bytes.
+    /// Creates a pattern without compiling it.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, compiled: OnceCell::new() }
     }
 
-    /// True when all of `text` matches.
+    /// Returns true if the pattern matches the whole of `text`.
     pub fn matches(&self, text: &[u8]) -> bool {
         // As in Redis, an empty text matches nothing but an empty pattern.
         if text.is_empty() {
@@ -51,7 +52,7 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// About how many steps, of a few nanoseconds each, matching `text` takes at worst.
+    /// Estimates the worst-case cost of matching `text`, in steps of a few nanoseconds each.
     pub fn cost(&self, text: &[u8]) -> usize {
         let length = self.bytes.len();
         let compiling = if self.compiled.get().is_none() { length } else { 0 };
@@ -127,13 +128,14 @@ fn class(mut rest: &[u8], mut list: impl FnMut(u8, u8)) -> &[u8] {
     }
 }
 
-/// The pattern that matches `text`, and nothing else.
+/// Escapes `text` into a pattern that matches only `text`.
 pub fn escaped(text: &[u8]) -> Vec<u8> {
     let of_byte = |byte: &u8| [b"*?[]\\".contains(byte).then_some(b'\\'), Some(*byte)];
     text.iter().flat_map(of_byte).flatten().collect()
 }
 
-/// The beginning of every text that matches `pattern`: the pattern up to its first special byte.
+/// Returns the part of `pattern` before its first special character. Every matching text starts
+/// with this prefix.
 pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     let special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
     let end = pattern.iter().position(special).unwrap_or(pattern.len());

@@ -1,31 +1,36 @@
-//! What an operator orders about splits, and how far one has got (`docs/decisions/0074`).
+//! Defines the operations with which an operator splits shards, and the progress report of a split
+//! (`docs/decisions/0074`).
 
 use std::fmt;
 
 use crate::shards::{ShardId, Slots};
 use crate::size;
 
-/// An operator's request. It is answered when the root has stored it, and may be repeated.
+/// An operator's request about shard splits. A change is acknowledged once the root group has
+/// stored it, and is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Halve the largest shard until there are so many. The first one gets all keys of the root.
+    /// Repeatedly split the largest shard in half until the cluster has `shards` shards. In an
+    /// unsharded cluster, the first shard takes over all Redis keys from the root group.
     Grow {
-        /// How many there should be.
+        /// The target number of shards.
         shards: u16,
-        /// Make the first one even though programs have used commands across slots.
+        /// Create the first shard even if clients have used cross-slot commands.
         is_forced: bool,
     },
-    /// Give these slots of one shard to a new one.
+    /// Move these slots, which must belong to one shard, to a new shard.
     Split(Slots),
-    /// Plan no more splits, take the moves of a balance back, and give the split under way up.
+    /// Stop planning further splits, cancel the replica moves of a rebalance, and abort the split
+    /// in progress.
     Cancel,
-    /// Give the slots of the split under way back to its parent, because its child is lost.
+    /// Return the slots of the split in progress to the parent group, because the new shard has
+    /// been lost.
     Adopt,
-    /// Return the layout, after a linearizable read.
+    /// Return the shard layout, using a linearizable read.
     Show,
     /// Run the checks of [`Order::Grow`] without changing anything.
     CheckGrow {
-        /// The wanted number of shards.
+        /// The target number of shards.
         shards: u16,
         /// Skip the checks that an operator may override.
         is_forced: bool,
@@ -34,25 +39,27 @@ pub enum Order {
     CheckSplit(Slots),
 }
 
-/// The steps of a split, in their order.
+/// The phases of a shard split, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SplitStep {
-    /// The parent has not begun.
+    /// The split is planned, but the parent group has not started it.
     #[default]
     Planned,
-    /// The machines of the child copy the parent. Until the end of this it can be cancelled.
+    /// The nodes of the new shard are copying the parent group's data. The split can be cancelled
+    /// until this phase ends.
     Copying,
-    /// The parent has given the slots up, and the map does not have the child yet.
+    /// The parent group has released the slots, but the new shard is not in the shard map yet.
     Forking,
-    /// The child is in the map, and both remove the other's keys.
+    /// The new shard is in the shard map. The parent and the new shard each delete the keys that
+    /// the other now owns.
     Cleaning,
 }
 
 impl SplitStep {
-    /// All of them.
+    /// All phases, in order.
     pub const ALL: [Self; 4] = [Self::Planned, Self::Copying, Self::Forking, Self::Cleaning];
 
-    /// Its word.
+    /// Returns the phase's name in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Planned => "planned",
@@ -63,19 +70,20 @@ impl SplitStep {
     }
 }
 
-/// How far a split has got.
+/// The progress of a shard split.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SplitProgress {
-    /// The number of its plan.
+    /// The unique number of the split.
     pub number: u64,
-    /// The group that gives slots up.
+    /// The Raft group that is being split.
     pub parent: ShardId,
     /// The new shard.
     pub child: ShardId,
-    /// Its step.
+    /// The current phase of the split.
     pub step: SplitStep,
-    /// While they copy: the machines of the child, and the bytes of the parent's log that each
-    /// lacks. `None` while it has not joined, or needs a snapshot.
+    /// During the copy phase, each node of the new shard with its lag behind the parent's log in
+    /// bytes. The lag is `None` if the node has not joined the parent group yet or needs a
+    /// snapshot.
     pub learners: Vec<(String, Option<u64>)>,
 }
 

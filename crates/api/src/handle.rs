@@ -1,7 +1,8 @@
-//! The interface for callers on other threads: an HTTP handler, a program that embeds the store.
+//! Provides access to a node from other threads, such as an HTTP handler or a program that embeds
+//! the store.
 //!
-//! A [`Handle`] is `Send`, `Sync` and cheap to clone; requests travel as messages to the node's
-//! thread, where [`serve`] executes each in a session of its own.
+//! A [`Handle`] is `Send`, `Sync` and cheap to clone. It sends requests over a channel to the
+//! node's thread, where [`serve`] executes each command in a separate session.
 
 use std::rc::Rc;
 
@@ -19,15 +20,15 @@ use crate::{
 pub enum Request {
     /// Execute a command.
     Call(OwnedCall, oneshot::Sender<Answer>),
-    /// Execute a command that was checked under these rights.
+    /// Execute a command that was authorized under the given ACL version.
     CallUnder(AclVersion, OwnedCall, oneshot::Sender<Answer>),
     /// Execute a transaction.
     Transact(Transaction, oneshot::Sender<Answer>),
-    /// Report the status.
+    /// Return the member's status.
     Status(oneshot::Sender<Status>),
-    /// Report the figures.
+    /// Return the member's metrics.
     Figures(oneshot::Sender<Figures>),
-    /// Wait until the users are current.
+    /// Wait until the member has applied all acknowledged changes to ACL users.
     CatchUp(oneshot::Sender<Result<(), Error>>),
     /// Make a backup.
     BackUp(Consistency, oneshot::Sender<Result<Backup, Error>>),
@@ -35,25 +36,25 @@ pub enum Request {
     BackUpOnSchedule(oneshot::Sender<Result<Backup, Error>>),
     /// Report the revision of the versioned keys.
     Revision(oneshot::Sender<i64>),
-    /// Watch versioned keys for somebody who has these rights.
+    /// Create a watcher of versioned keys that was authorized under the given ACL version.
     Watch(AclVersion, WatchRequest, oneshot::Sender<Result<Watcher, Error>>),
-    /// Administer.
+    /// Execute an administrative request.
     Administer(AdminRequest, oneshot::Sender<Result<AdminReply, Error>>),
 }
 
 /// Requests that wait for the node's thread; beyond it callers are told [`Error::Overloaded`].
 const QUEUE_MAX: usize = 16 * 1024;
 
-/// A member, as seen from any thread.
+/// A thread-safe handle for sending requests to a member.
 #[derive(Clone, Debug)]
 pub struct Handle {
     requests: mpsc::Sender<Request>,
 }
 
-/// The node's end of a [`Handle`].
+/// The receiver from which the node reads the requests of a [`Handle`].
 pub type Requests = mpsc::Receiver<Request>;
 
-/// A handle and its other end.
+/// Creates a handle and the receiver for its requests.
 pub fn channel() -> (Handle, Requests) {
     let (requests, receiver) = mpsc::channel(QUEUE_MAX);
     (Handle { requests }, receiver)
@@ -79,17 +80,19 @@ impl Handle {
     /// Executes a command.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn call(&self, call: OwnedCall) -> Answer {
         let (sender, receiver) = oneshot::channel();
         self.requests.try_send(Request::Call(call, sender)).map_err(|error| refused(&error))?;
         receiver.await.unwrap_or(Err(LOST))
     }
 
-    /// Executes a command that was checked under these rights.
+    /// Executes a command that was authorized under `acl_version`.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn call_under(&self, acl_version: AclVersion, call: OwnedCall) -> Answer {
         let (sender, receiver) = oneshot::channel();
         let request = Request::CallUnder(acl_version, call, sender);
@@ -100,7 +103,8 @@ impl Handle {
     /// Executes a transaction.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn transact(&self, transaction: Transaction) -> Answer {
         let (sender, receiver) = oneshot::channel();
         let request = Request::Transact(transaction, sender);
@@ -118,7 +122,7 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
-    /// The member's figures.
+    /// Returns the member's metrics.
     ///
     /// # Errors
     /// [`Error::Stopped`] or [`Error::Overloaded`].
@@ -128,10 +132,11 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
-    /// Waits until this member has every change of users that was answered before.
+    /// Waits until this member has applied all previously acknowledged changes to ACL users.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn catch_up(&self) -> Result<(), Error> {
         let (sender, receiver) = oneshot::channel();
         self.requests.try_send(Request::CatchUp(sender)).map_err(|error| refused(&error))?;
@@ -140,10 +145,11 @@ impl Handle {
             .unwrap_or(Err(Error::Stopped { reason: "this node has been shut down".into() }))
     }
 
-    /// Makes a backup; see [`Api::back_up`].
+    /// Starts a backup. See [`Api::back_up`].
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn back_up(&self, consistency: Consistency) -> Result<Backup, Error> {
         let (sender, receiver) = oneshot::channel();
         let request = Request::BackUp(consistency, sender);
@@ -152,10 +158,12 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
-    /// A linearizable backup that does not count as made until it is verified.
+    /// Starts a linearizable backup for the scheduler. The backup is not counted as successful
+    /// until it has been verified.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn back_up_on_schedule(&self) -> Result<Backup, Error> {
         let (sender, receiver) = oneshot::channel();
         self.requests
@@ -175,10 +183,10 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
-    /// Creates one watcher of versioned keys, which was checked under these rights.
+    /// Creates a watcher of versioned keys for a request that was authorized under `acl_version`.
     ///
     /// # Errors
-    /// As for [`Api::watch`], or the text of a [`WatchRefusal`](watch::WatchRefusal).
+    /// Fails like [`Api::watch`], or with the message of a [`WatchRefusal`](watch::WatchRefusal).
     pub async fn watch(
         &self,
         acl_version: AclVersion,
@@ -191,10 +199,11 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
-    /// Administers.
+    /// Executes an administrative request.
     ///
     /// # Errors
-    /// As [`Error`] says.
+    /// The node could not complete the request. The [`Error`] variant indicates whether a retry is
+    /// safe.
     pub async fn administer(&self, request: AdminRequest) -> Result<AdminReply, Error> {
         let (sender, receiver) = oneshot::channel();
         let request = Request::Administer(request, sender);
@@ -203,7 +212,8 @@ impl Handle {
     }
 }
 
-/// Serves `requests` on the node's thread until every handle is gone. `spawn` starts a task there.
+/// Serves `requests` on the node's thread until all handles have been dropped. `spawn` must start a
+/// task on that thread.
 pub async fn serve<S>(api: Rc<dyn Api>, mut requests: Requests, spawn: S)
 where
     S: Fn(std::pin::Pin<Box<dyn Future<Output = ()>>>),

@@ -1,4 +1,4 @@
-//! A histogram of durations. Adding to it costs a few instructions.
+//! Implements a latency histogram in which recording a sample costs only a few instructions.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const BUCKETS: usize = ((HIGHEST_BIT_MAX - KEPT_BITS + 2) as usize) << KEPT_BITS
 /// seconds.
 const SHOWN_BITS: std::ops::RangeInclusive<u32> = 10..=35;
 
-/// Calls by duration.
+/// A histogram of call durations.
 #[derive(Clone, Debug)]
 pub struct Histogram {
     counts: Box<[Cell<u64>]>,
@@ -46,7 +46,7 @@ fn longest(bucket: usize) -> Duration {
 }
 
 impl Histogram {
-    /// Counts `calls` that each took `each`.
+    /// Records `calls` samples with the duration `each`.
     #[inline]
     pub fn add(&self, each: Duration, calls: u64) {
         let ns = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
@@ -56,14 +56,14 @@ impl Histogram {
         self.sum_ns.set(self.sum_ns.get().wrapping_add(ns.wrapping_mul(calls)));
     }
 
-    /// Adds all that `other` has counted.
+    /// Adds all samples of `other` to this histogram.
     pub fn merge(&self, other: &Self) {
         self.counts.iter().zip(&other.counts).for_each(|(to, it)| to.set(to.get() + it.get()));
         self.sum_ns.set(self.sum_ns.get().wrapping_add(other.sum_ns.get()));
     }
 
-    /// The calls counted since `earlier` was copied from this histogram; all calls, if it was
-    /// cleared meanwhile.
+    /// Returns the samples recorded since `earlier` was cloned from this histogram, or all samples
+    /// if this histogram has been cleared since then.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = self.counts.iter().zip(&earlier.counts);
@@ -72,17 +72,18 @@ impl Histogram {
         counts.collect::<Option<_>>().map_or_else(|| self.clone(), |counts| Self { counts, sum_ns })
     }
 
-    /// How many calls were counted.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.counts.iter().map(Cell::get).sum()
     }
 
-    /// How long they took together.
+    /// Returns the total duration of all samples.
     pub fn sum(&self) -> Duration {
         Duration::from_nanos(self.sum_ns.get())
     }
 
-    /// A series of bounds that double, each with the number of calls that took less.
+    /// Returns cumulative buckets: power-of-two upper bounds, each with the number of samples below
+    /// that bound.
     pub fn cumulative(&self) -> impl Iterator<Item = (Duration, u64)> {
         let (mut from, mut count) = (0, 0);
         SHOWN_BITS.map(move |bit| {
@@ -92,18 +93,19 @@ impl Histogram {
         })
     }
 
-    /// True when nothing was counted.
+    /// Returns true if the histogram has no samples.
     pub fn is_empty(&self) -> bool {
         self.counts.iter().all(|count| count.get() == 0)
     }
 
-    /// Starts again from zero.
+    /// Removes all samples.
     pub fn clear(&self) {
         self.counts.iter().for_each(|count| count.set(0));
         self.sum_ns.set(0);
     }
 
-    /// The duration that `thousandths` of the calls did not exceed.
+    /// Returns a percentile, specified in thousandths. For example, 990 selects the 99th
+    /// percentile.
     pub fn percentile(&self, thousandths: u64) -> Duration {
         let mut left = (self.count() * thousandths).div_ceil(1000);
         let found = self.counts.iter().position(|count| {

@@ -1,4 +1,5 @@
-//! Keyspace notifications: which events are published, as in Redis' `notify-keyspace-events`.
+//! Parses and formats Redis' `notify-keyspace-events` setting, which selects the keyspace
+//! notifications to publish.
 
 use std::fmt;
 
@@ -14,26 +15,26 @@ const ALL: &[u8] = b"g$lshzxetd";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvents(u16);
 
-/// A class of events. Its number is the place of its letter.
+/// A class of keyspace events. The discriminant is the class's bit position in [`KeyEvents`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// `g`: commands for keys of any type.
     Generic = 2,
-    /// `$`.
+    /// `$`: string commands.
     String,
-    /// `l`.
+    /// `l`: list commands.
     List,
-    /// `s`.
+    /// `s`: set commands.
     Set,
-    /// `h`.
+    /// `h`: hash commands.
     Hash,
-    /// `z`.
+    /// `z`: sorted set commands.
     SortedSet,
     /// `x`: a key has expired.
     Expired,
     /// `e`: a key was removed to free memory.
     Evicted,
-    /// `t`.
+    /// `t`: stream commands.
     Stream,
     /// `n`: a key was created.
     New = 12,
@@ -48,7 +49,7 @@ fn bit(letter: u8) -> Option<u16> {
 }
 
 impl KeyEvents {
-    /// Reads Redis' letters; `None` where one is unknown.
+    /// Parses a value of `notify-keyspace-events`. Returns `None` if a letter is unknown.
     #[must_use]
     pub fn parse(letters: &[u8]) -> Option<Self> {
         let mut bits = 0;
@@ -67,7 +68,7 @@ impl KeyEvents {
         bit(letter).is_some_and(|bit| self.0 & bit != 0)
     }
 
-    /// True when events of `class` are among them.
+    /// Returns true if the set contains `class`.
     #[inline]
     #[must_use]
     pub fn has_class(self, class: Class) -> bool {
@@ -87,7 +88,7 @@ impl KeyEvents {
         !(self.has(b'K') || self.has(b'E')) || self.0 & !0b11 == 0
     }
 
-    /// The first cluster format that knows all of them.
+    /// Returns the first cluster format version that supports all event classes in the set.
     #[must_use]
     pub fn format(self) -> u64 {
         if RARE.iter().any(|letter| self.has(*letter)) { 3 } else { 2 }
@@ -95,7 +96,7 @@ impl KeyEvents {
 }
 
 impl fmt::Display for KeyEvents {
-    /// As Redis writes them, except that Redis leaves out `n`, `o` and `c` after `A`.
+    /// Formats the letters as Redis does, except that Redis omits `n`, `o` and `c` after `A`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_all = ALL.iter().all(|letter| self.has(*letter));
         if is_all {

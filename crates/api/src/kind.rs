@@ -1,8 +1,9 @@
-//! The types of keys: their numbers in records, their names, and the commands that read them.
+//! Defines the Redis data types, with their stored numbers, their names and the commands that read
+//! them.
 
 use crate::command::CommandId as Id;
 
-/// The type of a key. Records hold its number, so that never changes.
+/// The data type of a key. The discriminants are stored in records and must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the types of Redis")]
@@ -26,22 +27,23 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 
-    /// The type with this name, in any case.
+    /// Parses a type name, ignoring case.
     pub fn from_name(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// What TYPE answers.
+    /// Returns the type's name as reported by the TYPE command.
     pub fn name(self) -> &'static str {
         self.row().0
     }
 
-    /// The command that reads the whole value. A user who may run it may see the value.
+    /// Returns the command that reads a whole value of this type. A user may view the value if the
+    /// ACL allows this command.
     pub fn content_command(self) -> Id {
         self.row().1
     }
 
-    /// The command that answers the length of the value.
+    /// Returns the command that reports the length of a value of this type.
     pub fn length_command(self) -> Id {
         self.row().2
     }

@@ -1,7 +1,9 @@
-//! The contract: what a front-end may ask of a node, and what it gets back.
+//! This crate defines the requests that a protocol front-end can send to a node, and the responses
+//! that it receives.
 //!
 //! Commands, replies, errors, limits and the command table are plain data. [`Api`] and [`Session`]
-//! are the only interfaces between the front-ends (resp, http, etcd) and a member (node).
+//! are the only interfaces between the front-ends (the `resp`, `http` and `etcd` crates) and a
+//! member (the `node` crate).
 
 pub mod acl;
 pub mod address;

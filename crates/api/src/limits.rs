@@ -1,137 +1,152 @@
-//! Every limit in one place. Crossing one is a clear reply, never a crash and never unbounded
-//! memory.
+//! Defines all size and count limits. Exceeding a limit produces a clear error reply, never a crash
+//! or unbounded memory use.
 //!
-//! These are cluster-wide: a follower must be able to apply what a leader admits, so they are
-//! constants of the format, not settings.
+//! A follower must be able to apply everything that a leader accepts, so the limits are
+//! cluster-wide constants of the format instead of settings.
 //!
-//! A new constant needs a line in `tests/limits/stated.py`, and a case that tests it at its size.
+//! A new constant needs a line in `tests/limits/stated.py`, and a test case at the limit.
 
-/// A key. Redis allows 512 MiB; nothing sane needs it, and keys are compared and copied often.
+/// The maximum size of a key. Redis allows 512 MiB, but practical keys are far smaller, and keys
+/// are compared and copied often.
 pub const KEY_BYTES_MAX: usize = 64 * 1024;
-/// A value, and so one argument of a command. Redis: 512 MiB. An entry is replicated whole and must
-/// fit into a log segment of 64 MiB.
+/// The maximum size of a value, and therefore of one command argument. Redis allows 512 MiB, but a
+/// log entry is replicated as a whole and must fit into a 64 MiB log segment.
 pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Arguments of one command, its name included (Redis: 1 Mi).
+/// The maximum number of arguments in a command, including its name (1 Mi, as in Redis).
 pub const ARGS_MAX: usize = 1024 * 1024;
-/// Bytes of one command with all its arguments, and of a transaction with its watched keys.
+/// The maximum size of a command with all its arguments, or of a transaction with its watched keys.
 pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
-/// Bytes of an oversized command that are read and discarded, so that the client gets an error and
-/// keeps its connection. Redis accepts this many for one value.
+/// The maximum number of bytes that the node reads and discards from an oversized command, so that
+/// the client receives an error and stays connected. This is Redis' limit for one value.
 pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// An inline command's line (as Redis).
+/// The maximum line length of an inline command, as in Redis.
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
-/// Commands of one transaction (MULTI/EXEC).
+/// The maximum number of commands in a transaction (MULTI/EXEC).
 pub const TRANSACTION_COMMANDS_MAX: usize = 64 * 1024;
-/// Commands of one log entry. A revision must hold both the entry's index and a command's position.
+/// The maximum number of commands in a log entry. A revision must encode both the entry's index and
+/// the command's position in the entry.
 pub const ENTRY_COMMANDS_MAX: usize = 1 << 20;
-/// Bytes of one log entry at which a batch is closed; a single larger command makes a larger entry.
+/// The size at which a batch of writes is closed and becomes a log entry. A single larger command
+/// produces a larger entry.
 pub const ENTRY_BYTES_TARGET: usize = 1024 * 1024;
-/// Bytes of one log entry at the very most.
+/// The maximum size of a log entry.
 pub const ENTRY_BYTES_MAX: usize = 48 * 1024 * 1024;
-/// Logical databases (SELECT 0..16).
+/// The number of logical databases (SELECT 0 to 15).
 pub const DATABASES: u8 = 16;
-/// Commands of one connection that are decoded but not answered; beyond it the socket is not read.
+/// The maximum number of decoded commands that can await replies on one connection. At this limit,
+/// the node stops reading from the socket.
 pub const PIPELINE_COMMANDS_MAX: usize = 16 * 1024;
-/// Bytes of unsent replies of one connection. Beyond this, if all connections together also have
-/// more than [`UNREAD_BYTES_EASY`], its commands wait until the client reads, or turns out to read
-/// only after it has written everything.
+/// The size of unsent replies above which a connection's commands are paused, provided that the
+/// total for all connections also exceeds [`UNREAD_BYTES_EASY`]. The pause ends when the client
+/// reads, or is assumed to read only after writing its whole pipeline.
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
-/// Bytes of one reply, with what is unsent before it; a larger one is refused.
+/// The maximum size of a reply plus the unsent replies before it. A reply that exceeds this limit
+/// is refused.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Bytes of unread replies of all clients of a node; beyond it: Overloaded. It is no more than the
-/// largest reply, because the machine's memory must hold it besides the data.
+/// The maximum total size of unread replies on a node, above which requests fail with `Overloaded`.
+/// The limit is no higher than the largest reply, because the host needs this memory in addition to
+/// the data.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
-/// While all clients together leave no more than this unread, no command waits for a client to
-/// read.
+/// The total size of unread replies on a node up to which no connection is paused for reading
+/// slowly.
 pub const UNREAD_BYTES_EASY: usize = UNREAD_BYTES_MAX / 4;
-/// Milliseconds for which a paused client may read nothing. After that it is assumed to read only
-/// when it has written its whole pipeline, as most clients do.
+/// How long a connection stays paused while its client reads nothing. After that, the node assumes
+/// that the client reads only after writing its whole pipeline, as most clients do.
 pub const UNREAD_PAUSE_MS_MAX: u64 = 250;
-/// Bytes of unread replies that a connection may always have, however many the others hold.
+/// The size of unread replies that each connection is always allowed, regardless of the usage of
+/// other connections.
 pub const UNREAD_BYTES_FREE: usize = 64 * 1024;
-/// Milliseconds for which a client may read nothing of a large reply while others are refused
-/// because of it. Then its connection is closed.
+/// How long a client can stop reading a large reply while that reply's memory causes other requests
+/// to be refused. After that, the node closes the connection.
 pub const UNREAD_STALL_MS_MAX: u64 = 30_000;
-/// Bytes of commands which a node holds unfinished, of all connections; beyond it: Overloaded.
+/// The maximum total size of unfinished commands on a node, above which requests fail with
+/// `Overloaded`.
 pub const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Connections of a node unless configured.
+/// The default limit for connections to a node.
 pub const CONNECTIONS_MAX: usize = 10_000;
-/// The longest name of a node: names appear in lists, tables and paths.
+/// The maximum length of a node name. Names appear in lists, tables and paths.
 pub const ID_BYTES_MAX: usize = 64;
-/// Voters of a group.
+/// The maximum number of voters in a Raft group.
 pub const VOTERS_MAX: usize = 7;
-/// Members of a group, learners included.
+/// The maximum number of members in a Raft group, including learners.
 pub const MEMBERS_MAX: usize = 32;
-/// Shards of a cluster. Every machine keeps a few figures of each.
+/// The maximum number of shards in a cluster. Every node keeps a few statistics for each shard.
 pub const SHARDS_MAX: usize = 128;
-/// Shards of which one machine has a member. Each has threads, files and connections there.
+/// The maximum number of shard replicas on one node. Each replica uses threads, files and
+/// connections.
 pub const MACHINE_SHARDS_MAX: usize = 64;
-/// Bytes of an HTTP request's headers.
+/// The maximum size of an HTTP request's headers.
 pub const HTTP_HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of a refused HTTP request that are read and discarded, so that its answer is not lost.
-/// This equals the largest request that is accepted.
+/// The maximum number of bytes that the node reads and discards from a refused HTTP request, so
+/// that the client still receives the response. This equals the size of the largest accepted
+/// request.
 pub const HTTP_LINGER_BYTES_MAX: usize = COMMAND_BYTES_MAX;
-/// Calls of etcd's clients that a node serves at a time; a stream of watchers is one.
+/// The maximum number of concurrent etcd API calls on a node. A watch stream counts as one call.
 pub const ETCD_CALLS_MAX: usize = 64 * 1024;
-/// Calls of etcd's API that one connection may have under way.
+/// The maximum number of concurrent etcd API calls on one connection.
 pub const ETCD_CONNECTION_CALLS_MAX: usize = 4096;
-/// Calls of etcd's API that a connection may have under way before it has logged in.
+/// The maximum number of concurrent etcd API calls on an unauthenticated connection.
 pub const ETCD_STRANGER_CALLS_MAX: usize = 16;
-/// Bytes of a request to etcd's API from a client that has not logged in.
+/// The maximum size of an etcd API request from an unauthenticated client.
 pub const ETCD_STRANGER_BYTES_MAX: usize = 8 * 1024;
-/// Bytes of a request to etcd's API that has no value: enough for two keys in base64.
+/// The maximum size of an etcd API request that carries no value. This is enough for two
+/// base64-encoded keys.
 pub const ETCD_SMALL_REQUEST_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
-/// Bytes of an idempotency key.
+/// The maximum size of an idempotency key.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
-/// Bytes of the position that an import stores with each of its blocks.
+/// The maximum size of the resume position that an import stores with each of its transactions.
 pub const IMPORT_POSITION_BYTES_MAX: usize = 64 * 1024;
-/// Keys watched by one connection.
+/// The maximum number of keys that one connection can WATCH.
 pub const WATCHES_MAX: usize = 64 * 1024;
-/// Watchers of versioned keys on one node, and also their streams.
+/// The maximum number of watchers of versioned keys on a node. The same limit applies to watch
+/// streams.
 pub const WATCHERS_MAX: usize = 64 * 1024;
-/// Bytes of the ranges of all those watchers.
+/// The maximum total size of the key ranges of all watchers on a node.
 pub const WATCHER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// A channel's name, and a pattern of channels.
+/// The maximum size of a channel name or channel pattern.
 pub const CHANNEL_BYTES_MAX: usize = KEY_BYTES_MAX;
-/// Channels and patterns of one subscriber.
+/// The maximum number of channels and patterns per subscriber.
 pub const SUBSCRIPTIONS_MAX: usize = 256 * 1024;
-/// Bytes of memory for the subscriptions of all clients of a node.
+/// The memory limit for the subscriptions of all clients of a node.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of messages that may wait for one subscriber. Beyond it the subscriber is cut off, as in
-/// Redis by default, unless only a single message waits.
+/// The maximum size of the messages queued for one subscriber. Above this limit the subscriber is
+/// disconnected, as in Redis by default, unless only one message is queued.
 pub const SUBSCRIBER_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Bytes of messages that may wait on a node for all its subscribers, each message counted once.
-/// Beyond it, the subscriber with the most waiting is cut off.
+/// The maximum size of the messages queued for all subscribers of a node, counting each message
+/// once. Above this limit, the subscriber with the largest backlog is disconnected.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Users with records (ACL SETUSER).
+/// The maximum number of stored ACL users.
 pub const USERS_MAX: usize = 10_000;
-/// The name of a user or of a role.
+/// The maximum length of a user or role name.
 pub const USER_NAME_BYTES_MAX: usize = 255;
-/// A user's rules, passwords included.
+/// The maximum size of a user's rules, including passwords.
 pub const USER_BYTES_MAX: usize = 16 * 1024;
-/// All roles together: their names and keys, and 64 bytes for each role and each permission.
+/// The maximum total size of all roles, counted as their names and keys plus 64 bytes per role and
+/// per permission.
 pub const ROLES_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// All libraries of functions together: their code, and what they register. FUNCTION RESTORE must
-/// be able to take them as one value.
+/// The maximum total size of all function libraries, including their code and function metadata.
+/// All libraries must fit into one FUNCTION RESTORE argument.
 pub const LIBRARIES_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;
-/// The name of a library or of a function.
+/// The maximum length of a library or function name.
 pub const FUNCTION_NAME_BYTES_MAX: usize = 1024;
-/// Conditions, or operations of one branch, in a transaction on versioned keys (as etcd).
+/// The maximum number of conditions, or of operations per branch, in a transaction on versioned
+/// keys (as in etcd).
 pub const TXN_OPS_MAX: usize = 128;
-/// Conditions and operations of such a transaction with all that are nested in it.
+/// The maximum total number of conditions and operations in a transaction on versioned keys,
+/// including nested transactions.
 pub const TXN_OPS_TOTAL_MAX: usize = 2048;
-/// Levels of such transactions, the outermost included.
+/// The maximum nesting depth of transactions on versioned keys, counting the outermost transaction.
 pub const TXN_DEPTH_MAX: usize = 12;
-/// The shortest TTL of a lease, in seconds (as etcd): a holder must outlast an election.
+/// The minimum lease TTL in seconds, as in etcd. A lease must be able to outlast a leader election.
 pub const LEASE_SECONDS_MIN: i64 = 2;
-/// The longest TTL of a lease, in seconds (as etcd).
+/// The maximum lease TTL in seconds, as in etcd.
 pub const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
-/// About the most bytes of a lease's keys and values that one revision deletes. A larger lease
-/// can't be revoked, and expires in several revisions.
+/// The approximate maximum size of the keys and values that one revision deletes when a lease ends.
+/// A larger lease cannot be revoked, and expires over several revisions.
 pub const LEASE_END_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The longest step of the lease clock, in milliseconds.
+/// The maximum number of milliseconds by which the clock for lease expiry advances in one step.
 pub const LEASE_STEP_MS_MAX: i64 = 500;
-/// Nesting of RESP aggregates in replies that the client decodes.
+/// The maximum nesting depth of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 
 // Each level of a transaction is a map and a list in the reply; a range and MULTI add four.

@@ -1,4 +1,5 @@
-//! Entries of the log as an operator reads them: shortened, and without secrets.
+//! Represents Raft log entries for display to operators, with long content truncated and secrets
+//! removed.
 
 use bytes::Bytes;
 
@@ -7,42 +8,42 @@ use bytes::Bytes;
 pub struct Excerpt {
     /// The first index in the log.
     pub first: u64,
-    /// The last one.
+    /// The last index in the log.
     pub last: u64,
-    /// The highest committed one.
+    /// The highest committed index.
     pub commit: u64,
     /// The entries, newest first.
     pub entries: Vec<Entry>,
 }
 
-/// One entry.
+/// A summary of one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// Its index.
+    /// The entry's log index.
     pub index: u64,
-    /// Its term.
+    /// The entry's Raft term.
     pub term: u64,
-    /// `command`, `configuration` or `empty`.
+    /// The entry type: `command`, `configuration` or `empty`.
     pub kind: &'static str,
-    /// Its time, if it has one, in Unix milliseconds.
+    /// The entry's timestamp in Unix milliseconds, if it has one.
     pub at_ms: Option<u64>,
-    /// Its size.
+    /// The entry's size in bytes.
     pub bytes: usize,
-    /// Its first commands.
+    /// The first commands in the entry.
     pub commands: Vec<Command>,
-    /// How many other commands it has.
+    /// The number of commands omitted from `commands`.
     pub more: usize,
     /// A description of the entry, if its commands don't say what it does.
     pub text: Option<String>,
 }
 
-/// A command of an entry.
+/// A command in a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Its database.
+    /// The logical database in which the command runs.
     pub db: u8,
-    /// Its name and arguments. Where something is left out, a text says so.
+    /// The command's name and arguments. A placeholder text marks omitted content.
     pub args: Vec<Bytes>,
-    /// True if something is left out.
+    /// True if any content is omitted from `args`.
     pub is_cut: bool,
 }

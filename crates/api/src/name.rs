@@ -1,11 +1,11 @@
-//! The names of nodes and zones.
+//! Validates the names of nodes and zones.
 
 use crate::limits::ID_BYTES_MAX;
 
-/// Checks a name. Names appear in lists, tables and paths.
+/// Checks that a node or zone name is safe to use in lists, tables and paths.
 ///
 /// # Errors
-/// `name` is not valid; the text tells what it must be.
+/// `name` is invalid. The message describes the accepted names.
 pub fn check_name(name: &str) -> Result<(), String> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.is_empty() || name.len() > ID_BYTES_MAX || !name.bytes().all(fits) {

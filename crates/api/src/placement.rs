@@ -1,4 +1,5 @@
-//! Which machine has which shard, and how that changes (`docs/decisions/0075`).
+//! Describes the placement of shard replicas on nodes, and the moves that change the placement
+//! (`docs/decisions/0075`).
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,35 +7,36 @@ use std::sync::Arc;
 use crate::growth::SplitProgress;
 use crate::shards::{ShardId, ShardMap, Split};
 
-/// What a machine should be in a shard.
+/// The role that a node should have in a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wanted {
-    /// It should vote.
+    /// The node should be a voter.
     #[default]
     Voter,
-    /// It should have a member without a vote.
+    /// The node should be a learner.
     Learner,
-    /// It should have no member.
+    /// The node should have no replica of the shard.
     Nothing,
 }
 
-/// A change of the machines that vote in one shard.
+/// A change to the set of nodes that are voters of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Move {
-    /// The shard.
+    /// The shard whose voters change.
     pub shard: ShardId,
-    /// The machine that gives its vote up. `None`: the shard gets one more voter.
+    /// The node that stops being a voter, or `None` if the move only adds a voter.
     pub from: Option<String>,
-    /// The machine that gets a vote. `None`: the shard gets one voter less.
+    /// The node that becomes a voter, or `None` if the move only removes a voter.
     pub to: Option<String>,
-    /// Why, as the end of a sentence after "because".
+    /// The reason for the move, phrased to follow the word "because".
     pub reason: String,
-    /// The version of the layout in which it has begun; 0 while it waits.
+    /// The layout version in which the move started, or 0 while the move is queued.
     pub begun_in: u64,
 }
 
 impl Move {
-    /// True when the placement has its result, and the shard is to follow.
+    /// Returns true if the move has started: the target placement includes the move, and the shard
+    /// must change its membership to match.
     pub fn has_begun(&self) -> bool {
         self.begun_in != 0
     }
@@ -53,56 +55,61 @@ impl fmt::Display for Move {
     }
 }
 
-/// What a machine has reported about itself.
+/// The resource usage that a node has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineLoad {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// The shards of which it has a member, or still a directory.
+    /// The number of shards for which the node has a replica or a leftover directory.
     pub shards: u64,
-    /// The memory of all its engines.
+    /// The memory used by all storage engines on the node.
     pub memory_bytes: u64,
-    /// The root's part of that.
+    /// The part of `memory_bytes` that the root group uses.
     pub root_bytes: u64,
-    /// The limit for its data; `u64::MAX` if it has none, as with the disk engine.
+    /// The node's memory limit for data, or `u64::MAX` if there is no limit, as with the disk
+    /// engine.
     pub max_memory_bytes: u64,
-    /// What its members of the shards take on the disk.
+    /// The disk space used by the node's shard replicas.
     pub disk_bytes: u64,
-    /// The free space of its volume.
+    /// The free space on the node's data volume.
     pub free_disk_bytes: u64,
-    /// What its members have received of the snapshots that are arriving.
+    /// The bytes received so far of the snapshots that the node's replicas are downloading.
     pub arriving_bytes: u64,
 }
 
-/// The root's record of the shards, and the machines, as one of them knows that.
+/// One node's view of the shard layout, which the root group stores, and of the resource usage of
+/// all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LayoutStatus {
-    /// Each change of the record adds 1.
+    /// The layout version, which increases by 1 with each change.
     pub version: u64,
-    /// The shard of each slot.
+    /// The mapping from hash slots to shards.
     pub map: Arc<ShardMap>,
-    /// Splits go on until there are so many shards.
+    /// The target number of shards. Splits continue until the cluster reaches this number.
     pub wanted_shards: u16,
-    /// The split that is under way.
+    /// The split in progress, if any.
     pub split: Option<Split>,
-    /// How far it has got. Its last step comes after the end of its plan.
+    /// The progress of the current split. The final cleanup phase is reported after `split` has
+    /// been cleared.
     pub progress: Option<SplitProgress>,
-    /// Why it waits, or the next one is not planned.
+    /// Why the current split is blocked, or why the next split cannot be planned.
     pub split_obstacle: Option<String>,
-    /// The machines that should vote in each shard, shard 1 first. Empty: those of the root.
+    /// The nodes that should be voters of each shard, starting with shard 1. If the list is empty,
+    /// the shards use the root group's voters.
     pub placement: Vec<Vec<String>>,
-    /// The moves that are under way or wait.
+    /// The replica moves that are in progress or queued.
     pub moves: Vec<Move>,
-    /// The machines that are being emptied, and will then be removed.
+    /// The nodes that are being drained of replicas before their removal.
     pub leaving: Vec<String>,
-    /// Why a shard that should move can't.
+    /// Why a required replica move is blocked.
     pub obstacle: Option<String>,
-    /// The machines that have reported.
+    /// The resource usage of each node that has sent a report.
     pub loads: Vec<MachineLoad>,
 }
 
 impl LayoutStatus {
-    /// The machines that should vote in `shard`; `None` if its votes follow the root's.
+    /// Returns the nodes that should be voters of `shard`, or `None` if the shard uses the root
+    /// group's voters.
     pub fn voters_of(&self, shard: ShardId) -> Option<&[String]> {
         shard.pick(&self.placement).map(Vec::as_slice)
     }

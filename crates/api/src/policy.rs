@@ -1,4 +1,4 @@
-//! The policy by which the leader gives and moves votes without an operator
+//! Defines the member policy, under which the leader promotes and replaces voters automatically
 //! (`docs/decisions/0067`).
 
 use std::time::Duration;
@@ -7,20 +7,19 @@ use crate::duration::{self, LONGEST, SECOND};
 use crate::limits::{MEMBERS_MAX, VOTERS_MAX};
 use crate::name::check_name;
 
-/// How many members vote, where, and when a silent one gives up its vote.
-///
-/// Later versions may have more fields: begin with [`MemberPolicy::default`].
+/// Specifies how many voters the cluster has, which zones they run in, and when an unreachable
+/// voter is replaced. Start from [`MemberPolicy::default`], because later versions may add fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberPolicy {
-    /// Members that join beyond this number of voters wait as spares: 3, 5 or 7.
+    /// The number of voters: 3, 5 or 7. Additional members are non-voting spares.
     pub voters: usize,
-    /// A voter that was silent for so long swaps roles with a spare.
+    /// How long a voter can be unreachable before it swaps roles with a spare.
     pub replace_after: Duration,
-    /// A spare that was silent for so long is removed. `None`: never.
+    /// How long a spare can be unreachable before it is removed. `None` disables removal.
     pub forget_after: Option<Duration>,
-    /// The zone of the leader.
+    /// The zone in which the leader should run.
     pub lead_in: Option<String>,
-    /// The zones whose members may vote. Empty: all.
+    /// The zones whose members may vote. An empty list allows all zones.
     pub vote_in: Vec<String>,
 }
 
@@ -32,14 +31,15 @@ impl Default for MemberPolicy {
 }
 
 impl MemberPolicy {
-    /// The names of its settings.
+    /// The setting names that [`MemberPolicy::set`] accepts.
     pub const SETTINGS: [&str; 5] =
         ["voters", "replace-after", "forget-after", "lead-in", "vote-in"];
 
-    /// Changes one setting. [`MemberPolicy::check`] must follow the last one.
+    /// Parses `text` as the new value of the setting `name`. Call [`MemberPolicy::check`] after the
+    /// last change.
     ///
     /// # Errors
-    /// `text` is not possible; the error tells what it must be.
+    /// Fails if `text` is invalid. The message describes the accepted values.
     pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         let time = || duration::parse(text, None, SECOND..=LONGEST);
         match name {
@@ -57,7 +57,8 @@ impl MemberPolicy {
         Ok(())
     }
 
-    /// The settings that have a value, as [`MemberPolicy::set`] takes them.
+    /// Returns the name and value of each configured setting, in the format that
+    /// [`MemberPolicy::set`] accepts.
     pub fn settings(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             Some(self.voters.to_string()),
@@ -69,10 +70,10 @@ impl MemberPolicy {
         Self::SETTINGS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?)))
     }
 
-    /// Checks that the settings are possible together.
+    /// Validates the combination of settings.
     ///
     /// # Errors
-    /// The text names the setting, and what it must be.
+    /// Returns a message that names the invalid setting and describes the accepted values.
     pub fn check(&self) -> Result<(), String> {
         if !(3..=VOTERS_MAX).contains(&self.voters) || self.voters.is_multiple_of(2) {
             let why = "voters must be 3, 5 or 7: with fewer, no majority remains to replace a \
@@ -107,7 +108,8 @@ impl MemberPolicy {
         self.vote_in.is_empty() || self.vote_in.iter().any(|allowed| allowed == zone)
     }
 
-    /// Where these voters, each with its name and zone, differ from the policy; and what to do.
+    /// Returns a description and a remedy for each way in which `voters` violate the policy. Each
+    /// voter is specified by its name and zone.
     pub fn unmet(&self, voters: &[(&str, &str)]) -> Vec<(String, String)> {
         let mut unmet = Vec::new();
         let vote = if voters.len() == 1 { "member votes" } else { "members vote" };
@@ -115,8 +117,8 @@ impl MemberPolicy {
         if voters.len() < self.voters {
             unmet.push((found, "add nodes in zones where the policy allows voters".to_owned()));
         } else if voters.len() > self.voters {
-            let advice = "in an unsharded cluster, run `quorate member demote NAME`. In a sharded cluster, \
-                 run `quorate shard balance`, after which surplus voters are demoted \
+            let advice = "in an unsharded cluster, run `quorate member demote NAME`. In a \
+                 sharded cluster, run `quorate shard balance`, and surplus voters are demoted \
                  automatically; a manually demoted node would keep a replica of every shard";
             unmet.push((found, advice.to_owned()));
         }

@@ -1,46 +1,47 @@
-//! What a command answers: a value, or an error that is the same on every replica.
+//! Defines command replies. A reply is either a value or a deterministic error that is the same on
+//! every replica.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
-/// The first word of an error reply, as a kind.
+/// The error code, which is the first word of a Redis error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ErrorCode {
-    /// Anything without a code of its own.
+    /// A generic error without a more specific code.
     Err = 1,
     /// The key holds another type.
     WrongType = 2,
     /// The memory limit forbids a command that may grow the data.
     Oom = 3,
-    /// EXEC after a command that could not be queued.
+    /// EXEC was aborted because an earlier command could not be queued.
     ExecAbort = 4,
-    /// The client has not proved its password.
+    /// The client has not authenticated.
     NoAuth = 5,
     /// Wrong user name or password.
     WrongPass = 6,
-    /// HELLO with a protocol version we don't speak.
+    /// HELLO requested an unsupported protocol version.
     NoProto = 7,
     /// The idempotency key was used for another request.
     Conflict = 8,
     /// The target key of RESTORE exists. Only the front-end gives this error.
     BusyKey = 9,
-    /// No script has this SHA1: clients send its body then.
+    /// No cached script has the given SHA1. Clients respond by sending the script body.
     NoScript = 10,
     /// A script has run for so long that writes are refused instead of waiting for it.
     Busy = 11,
-    /// There is no script to be ended.
+    /// There is no running script to kill.
     NotBusy = 12,
-    /// An error that a script has made up. Its message includes the first word.
+    /// A custom error, such as one returned by a script. The message includes the error code.
     Own = 13,
-    /// The user may not do this.
+    /// The user does not have the required permission.
     NoPerm = 14,
 }
 
 impl ErrorCode {
-    /// The first word of the error as Redis spells it; that of a script's own error is in its
-    /// message.
+    /// Returns the code as Redis spells it. For a custom error, this returns `ERR`, and the actual
+    /// code is part of the message.
     pub fn word(self) -> &'static str {
         match self {
             Self::Err | Self::Own => "ERR",
@@ -83,23 +84,24 @@ impl ErrorCode {
     }
 }
 
-/// An error that is a result: deterministic, nothing was changed, the same on every replica.
+/// An error reply, such as `WRONGTYPE`. Unlike a node failure, it is a deterministic result that is
+/// the same on every replica. The command changed no data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplyError {
-    /// Its kind.
+    /// The error code, which is the first word of the Redis error.
     pub code: ErrorCode,
-    /// The text after the code, in Redis' own words.
+    /// The message that follows the code, worded as in Redis.
     pub message: Cow<'static, str>,
 }
 
 impl ReplyError {
-    /// An error that a script has made up. `text` includes the first word.
+    /// Creates a custom error returned by a script. `text` includes the error code.
     pub fn own(text: impl Into<Cow<'static, str>>) -> Self {
         Self { code: ErrorCode::Own, message: text.into() }
     }
 
-    /// Parses the whole text of an error. If its first word is not a known code, the result is a
-    /// script's own error.
+    /// Parses a complete error string. If the first word is not a known code, the result is a
+    /// custom script error.
     pub fn from_spelled(text: String) -> Self {
         let known = text.split_once(' ').and_then(|(word, message)| {
             let mut codes = ErrorCode::ALL.into_iter().filter(|code| *code != ErrorCode::Own);
@@ -111,7 +113,8 @@ impl ReplyError {
         known.unwrap_or_else(|| Self::own(text))
     }
 
-    /// The whole text, as clients and scripts read it: the first word, then the message.
+    /// Returns the complete error string that clients and scripts see: the code followed by the
+    /// message.
     pub fn spelled(&self) -> Cow<'_, str> {
         match self.code {
             ErrorCode::Own => Cow::Borrowed(&self.message),
@@ -120,7 +123,7 @@ impl ReplyError {
     }
 }
 
-/// A command's answer, independent of protocol.
+/// A command's reply, independent of the wire protocol.
 #[derive(Clone, Debug, PartialEq)]
 // A four-byte tag. With one byte, the seven after it are copied by two overlapping loads, which
 // stall on the preceding stores in every function that passes a reply on.
@@ -128,35 +131,35 @@ impl ReplyError {
 pub enum Reply {
     /// `+OK`.
     Ok,
-    /// Another status, like `+PONG`.
+    /// A status reply other than `+OK`, such as `+PONG`.
     Simple(Cow<'static, str>),
-    /// An error that is a result.
+    /// An error reply, such as `WRONGTYPE`.
     Error(ReplyError),
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// Bytes.
+    /// A binary-safe bulk string.
     Bulk(Bytes),
     /// No value (RESP2: null bulk).
     Nil,
-    /// No list (RESP2: null array), like an aborted EXEC.
+    /// A null array, such as the reply to an aborted EXEC.
     NilArray,
     /// A list.
     Array(Vec<Self>),
-    /// Pairs (RESP2: a flat list).
+    /// A map of key-value pairs (RESP2: a flat array).
     Map(Vec<(Self, Self)>),
     /// A set (RESP2: a list).
     Set(Vec<Self>),
     /// A floating point number (RESP2: a bulk string).
     Double(f64),
-    /// A truth value (RESP2: 0 or 1).
+    /// A boolean (RESP2: 0 or 1).
     Bool(bool),
     /// Text with a three-letter format (RESP2: a bulk string).
     Verbatim([u8; 3], Bytes),
 }
 
 impl Reply {
-    /// The format of a [`Reply::Verbatim`] that is a script's big number: RESP3 sends its digits
-    /// after `(`. No script can choose these letters for a text.
+    /// The format tag that marks a [`Reply::Verbatim`] as a big number returned by a script. RESP3
+    /// sends the digits after `(`. A script cannot use this tag for a verbatim string.
     pub const BIG_NUMBER: [u8; 3] = *b"(\0\0";
 
     /// An `ERR` error.
@@ -184,17 +187,17 @@ impl Reply {
         Self::err("value is not an integer or out of range")
     }
 
-    /// Bytes, copied.
+    /// Creates a bulk string from a copy of `bytes`.
     pub fn bulk(bytes: &[u8]) -> Self {
         Self::Bulk(Bytes::copy_from_slice(bytes))
     }
 
-    /// Bytes, or no value.
+    /// Creates a bulk string, or [`Reply::Nil`] if `bytes` is `None`.
     pub fn bulk_or_nil(bytes: Option<Bytes>) -> Self {
         bytes.map_or(Self::Nil, Self::Bulk)
     }
 
-    /// True for an error that is a result.
+    /// Returns true if this is an error reply.
     pub fn is_error(&self) -> bool {
         matches!(self, Self::Error(_))
     }

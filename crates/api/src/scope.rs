@@ -1,8 +1,9 @@
-//! With shards: which part of the data a request needs (`docs/decisions/0071`).
+//! Determines the scope of a request in a sharded cluster, which is the part of the data that the
+//! request accesses (`docs/decisions/0071`).
 //!
-//! The router chooses a group by it, and a script's calls are checked against it. The rules are
-//! those of Redis Cluster, and do not depend on the map: what works with two shards works with any
-//! number.
+//! The router uses the scope to select a Raft group, and a script's calls are checked against the
+//! script's scope. The rules follow Redis Cluster and do not depend on the shard map, so a request
+//! that works with two shards works with any number.
 
 mod refused;
 
@@ -15,50 +16,53 @@ use crate::{
     Watch,
 };
 
-/// Data that one group must own as a whole to execute a request.
+/// The data that a single Raft group must own completely in order to execute a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// These slots of database 0.
+    /// An inclusive range of hash slots in database 0.
     Slots {
-        /// The lowest.
+        /// The first slot of the range.
         first: u16,
-        /// The highest.
+        /// The last slot of the range.
         last: u16,
     },
-    /// All that a shard has, if it has exactly so many slots. A split changes that number, so a
-    /// request for all shards can neither miss a child nor reach its keys twice.
+    /// All data of a shard, provided that the shard owns exactly `slots` slots. A split changes
+    /// that count, so a request sent to all shards can neither miss a new shard nor process its
+    /// keys twice.
     Shard {
-        /// The number of its slots.
+        /// The number of slots that the shard is expected to own.
         slots: u16,
     },
     /// The databases 1 to 15.
     Databases,
-    /// What the root has: versioned keys, users, functions and settings.
+    /// The data of the root group: versioned keys, users, functions and settings.
     Root,
 }
 
-/// A session on one member of a cluster with shards.
+/// A session on a member of one Raft group in a sharded cluster.
 pub trait ScopedSession: Session {
-    /// Declares the scope of later submissions. They are refused unless the group owns it.
+    /// Sets the scope of subsequent submissions. The Raft group refuses them unless it owns the
+    /// data in `scope`.
     fn act_in(&mut self, scope: Scope);
-    /// Later submissions have no scope, as at first.
+    /// Clears the scope for subsequent submissions. A new session also has no scope.
     fn forget_scope(&mut self);
-    /// While an XREAD is blocked: the ID after which it waits in each stream. None of them is `$`.
+    /// If an XREAD is blocked, returns for each stream the ID after which the command awaits
+    /// entries. Any `$` has been resolved to an actual ID.
     fn awaited_ids(&self) -> Option<OwnedArgs>;
-    /// Wakes the task that waits for the next answer.
+    /// Wakes the task that is waiting for the session's next reply.
     fn wake(&mut self);
 }
 
-/// What a command needs.
+/// The data that a command accesses, which determines how it is routed to shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// No data: it may have keys, but this call names none.
+    /// The call accesses no data. The command may accept keys, but this call specifies none.
     Nothing,
-    /// This scope.
+    /// The command accesses a single scope.
     One(Scope),
-    /// Its keys are in several slots.
+    /// The command's keys hash to several slots.
     SeveralSlots,
-    /// Every shard.
+    /// The command must run on every shard.
     AllShards,
 }
 
@@ -111,8 +115,8 @@ fn rule(spec: &Spec) -> Option<Rule> {
 
 const OF_MEMBERS: Rule = Rule::Refused("only a member sends it, to its own group");
 
-/// True for a command that changes what the shards copy from the root: users, functions, and the
-/// settings of eviction and of events.
+/// Returns true if the command changes state that shards copy from the root group: users,
+/// functions, and the settings for eviction and keyspace notifications.
 #[inline]
 pub fn changes_shared(id: Id) -> bool {
     matches!(id, Id::AclPut | Id::AclDelete | Id::AclRoles | Id::KeyEvents | Id::EvictionSet)
@@ -122,12 +126,13 @@ pub fn changes_shared(id: Id) -> bool {
         )
 }
 
-/// True for a command that uses keys of the databases, among those that no scope may fit.
+/// Returns true if the command accesses keys in the Redis databases. Intended only for commands
+/// that [`Need::of`] rejects.
 pub fn reaches_keys(spec: &Spec) -> bool {
     spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish)
 }
 
-/// True for a command that the router divides if its keys are in several slots.
+/// Returns true if the router splits the command into parts when its keys hash to several slots.
 #[inline]
 pub fn is_divided(id: Id) -> bool {
     matches!(id, Id::Mget | Id::Exists | Id::Touch | Id::Del | Id::Unlink)
@@ -138,7 +143,8 @@ fn is_of_import(id: Id) -> bool {
     matches!(id, Id::ImportStep | Id::ImportStatus)
 }
 
-/// True for the error of a request that needs more than one scope.
+/// Returns true if `error` is a CROSSSLOT error, which rejects a request that needs more than one
+/// scope.
 pub fn is_cross_slot(error: &ReplyError) -> bool {
     error.code == ErrorCode::Own && error.message.starts_with(CROSS_SLOT)
 }
@@ -147,7 +153,7 @@ fn cross_slot(text: &str) -> Reply {
     Reply::Error(ReplyError::own(format!("{CROSS_SLOT} {text}")))
 }
 
-/// The error for keys in several slots, in the words of Redis Cluster.
+/// Returns Redis Cluster's error reply for keys that hash to different slots.
 pub fn several_slots() -> Reply {
     cross_slot("Keys in request don't hash to the same slot")
 }
@@ -157,7 +163,7 @@ fn two_databases() -> Reply {
 }
 
 impl Scope {
-    /// One slot.
+    /// Returns the scope that consists of one hash slot.
     pub fn slot(slot: u16) -> Self {
         Self::Slots { first: slot, last: slot }
     }
@@ -167,10 +173,11 @@ impl Scope {
         if db == 0 { Self::slot(slot(key)) } else { Self::Databases }
     }
 
-    /// The one scope of all watched keys and commands. It is the root's if they name no data.
+    /// Returns the common scope of a transaction's commands and watched keys, or [`Scope::Root`] if
+    /// they access no data.
     ///
     /// # Errors
-    /// The reply, if there is none.
+    /// Returns the error reply if there is no common scope.
     pub fn of_transaction(transaction: &Transaction) -> Result<Self, Reply> {
         let calls = transaction.calls.iter();
         if calls.clone().any(|call| is_of_import(call.spec.id)) {
@@ -230,10 +237,10 @@ impl Scope {
         }
     }
 
-    /// Checks a call of a script that runs in this scope.
+    /// Checks that a script running in this scope may call the given command.
     ///
     /// # Errors
-    /// The reply to the call.
+    /// Returns the error reply for a call outside the scope.
     pub fn admit_call(self, db: u8, spec: &Spec, args: Args<'_>) -> Result<(), Reply> {
         match (self, Self::of_part(db, spec, args)?) {
             (_, None) => Ok(()),
@@ -275,10 +282,10 @@ impl Scope {
 }
 
 impl Need {
-    /// What a command needs that is executed in the database `db`.
+    /// Determines the data that a command accesses when executed in the database `db`.
     ///
     /// # Errors
-    /// The reply, if it can't work with shards.
+    /// Returns the error reply if a sharded cluster does not support the call.
     #[inline]
     pub fn of(db: u8, spec: &Spec, args: Args<'_>) -> Result<Self, Reply> {
         match rule(spec) {

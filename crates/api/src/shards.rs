@@ -1,4 +1,4 @@
-//! Shards: which Raft group has which slots (`docs/decisions/0070`).
+//! Defines shards and the map that assigns hash slots to their Raft groups (`docs/decisions/0070`).
 
 mod changes;
 
@@ -11,22 +11,22 @@ use crate::limits::SHARDS_MAX;
 use crate::placement::Wanted;
 use crate::slot::SLOTS;
 
-/// The number of a shard. Shards count from 1.
+/// The ID of a shard. IDs start at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShardId(pub u16);
 
 impl ShardId {
-    /// Stands for the root, which has no slots.
+    /// Identifies the root group, which owns no slots in a sharded cluster.
     pub const ROOT: Self = Self(0);
-    /// The shard that also has the databases 1 to 15.
+    /// The first shard, which also stores databases 1 to 15.
     pub const FIRST: Self = Self(1);
 
-    /// Its item in a list that begins with that of shard 1.
+    /// Returns this shard's item from a per-shard list that starts with shard 1.
     pub fn pick<T>(self, all: &[T]) -> Option<&T> {
         all.get(usize::from(self.0).checked_sub(1)?)
     }
 
-    /// What messages call its group.
+    /// Returns the group's name for messages, such as "shard 2" or "the root".
     pub fn name(self) -> String {
         if self == Self::ROOT { "the root".to_owned() } else { format!("shard {self}") }
     }
@@ -38,8 +38,8 @@ impl fmt::Display for ShardId {
     }
 }
 
-/// Some groups of a cluster with `count` shards, for people: "the root and shards 1-3 and 7". They
-/// must be in order.
+/// Formats a sorted list of Raft groups for messages, as in "the root and shards 1-3 and 7".
+/// `count` is the total number of shards in the cluster.
 pub fn name_groups(groups: &[ShardId], count: usize) -> String {
     let shards = groups.strip_prefix(&[ShardId::ROOT]).unwrap_or(groups);
     let mut runs = Vec::new();
@@ -59,12 +59,13 @@ pub fn name_groups(groups: &[ShardId], count: usize) -> String {
     if shards.len() < groups.len() { format!("the root and {named}") } else { named }
 }
 
-/// The sentence for the `leader` of the groups that [`name_groups`] has named.
+/// Formats a sentence that states the `leader` of `groups`, which is the output of [`name_groups`].
 pub fn who_leads(leader: Option<&str>, groups: &str) -> String {
     leader.map_or_else(|| format!("in {groups}, nobody leads"), |it| format!("{it} leads {groups}"))
 }
 
-/// Each different fact, with the groups that have it. So one cause is reported once.
+/// Returns each distinct value in `facts` with the shards that reported it, so that a problem
+/// common to several shards is reported once.
 pub fn by_cause<T: PartialEq>(
     facts: impl IntoIterator<Item = (ShardId, T)>,
 ) -> Vec<(T, Vec<ShardId>)> {
@@ -87,7 +88,8 @@ pub fn by_cause<T: PartialEq>(
 pub struct Slots(Vec<RangeInclusive<u16>>);
 
 impl Slots {
-    /// `None` unless the ranges are of slots, ascend, and neither overlap nor are empty.
+    /// Creates a set from `ranges`. Returns `None` unless the ranges are non-empty, ascending and
+    /// disjoint, and contain only valid slots.
     pub fn new(ranges: Vec<RangeInclusive<u16>>) -> Option<Self> {
         let mut next = 0;
         for range in &ranges {
@@ -99,18 +101,18 @@ impl Slots {
         Some(Self(ranges))
     }
 
-    /// True if `slot` is one of them.
+    /// Returns true if the set contains `slot`.
     #[inline]
     pub fn contains(&self, slot: u16) -> bool {
         self.0.iter().any(|range| range.contains(&slot))
     }
 
-    /// The slots, in ascending order.
+    /// Returns the slot ranges in ascending order.
     pub fn ranges(&self) -> &[RangeInclusive<u16>] {
         &self.0
     }
 
-    /// Those of the slots for which `is_kept` is true.
+    /// Returns the subset of slots for which `is_kept` returns true.
     #[must_use]
     pub fn filter(&self, is_kept: impl Fn(u16) -> bool) -> Self {
         let kept = Vec::from_iter(self.0.iter().cloned().flatten().filter(|slot| is_kept(*slot)));
@@ -123,7 +125,7 @@ impl Slots {
         Self(Vec::from([0..=SLOTS - 1]))
     }
 
-    /// How many slots there are.
+    /// Returns the number of slots in the set.
     pub fn count(&self) -> usize {
         self.0.iter().map(ExactSizeIterator::len).sum()
     }
@@ -136,7 +138,7 @@ impl fmt::Display for Slots {
     }
 }
 
-/// Reads slots and ranges of them, in any order, such as `5000,100-199`.
+/// Parses comma-separated slots and slot ranges in any order, such as `5000,100-199`.
 impl std::str::FromStr for Slots {
     type Err = String;
 
@@ -161,24 +163,27 @@ impl std::str::FromStr for Slots {
     }
 }
 
-/// A split that is planned or under way.
+/// A shard split that is planned or in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
-    /// Tells it from all other splits of the cluster, also from one that was cancelled. It grows.
+    /// An increasing number that is unique among all splits of the cluster, including cancelled
+    /// splits.
     pub number: u64,
-    /// The group that gives slots up. The root gives all slots, and the databases 1 to 15.
+    /// The Raft group that is being split. If this is the root group, it hands over all slots and
+    /// databases 1 to 15.
     pub parent: ShardId,
     /// The new shard, which gets the next number.
     pub child: ShardId,
-    /// Its slots.
+    /// The slots that move to the new shard.
     pub slots: Slots,
-    /// The names of the machines that will be its voters.
+    /// The names of the nodes that will be the new shard's voters.
     pub machines: Vec<String>,
 }
 
-/// The shard of each slot. It only routes: a shard's own record decides what it serves.
+/// Maps each hash slot to a shard. The map is used only for routing: each shard's own replicated
+/// state determines which slots the shard serves.
 ///
-/// Before the first split it has no shards, and the root has all keys.
+/// Before the first split, the map is empty and the root group stores all keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ShardMap {
     /// The slots of shard 1 come first.
@@ -193,8 +198,9 @@ impl fmt::Debug for ShardMap {
 }
 
 impl ShardMap {
-    /// The map of shards with these slots. `None` unless each slot is in exactly one of them, or
-    /// there are no shards.
+    /// Creates a map from the slots of each shard. Returns `None` if there are too many shards, or
+    /// if a slot does not belong to exactly one shard. An empty list produces the map of an
+    /// unsharded cluster.
     pub fn new(shards: Vec<Slots>) -> Option<Self> {
         if shards.is_empty() {
             return Some(Self::default());
@@ -223,8 +229,8 @@ impl ShardMap {
         Self::new((0..count).map(slots).collect()).expect("a number of shards within the limit")
     }
 
-    /// The map after `split`. `None` unless its child is the next shard, and its parent has its
-    /// slots and, if it is a shard, others.
+    /// Returns the map that results from `split`. Returns `None` unless the new shard has the next
+    /// ID, the parent owns the moved slots, and every shard is left with at least one slot.
     pub fn after(&self, split: &Split) -> Option<Self> {
         let Split { parent, child, slots, .. } = split;
         let mut shards = self.shards.clone();
@@ -237,7 +243,7 @@ impl ShardMap {
         Self::new(shards).filter(|map| is_next && map.shards.iter().all(|it| it.count() > 0))
     }
 
-    /// The group that has `slot`.
+    /// Returns the Raft group that owns `slot`.
     #[inline]
     pub fn shard_of(&self, slot: u16) -> ShardId {
         self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId::ROOT)
@@ -259,42 +265,44 @@ impl ShardMap {
     }
 }
 
-/// A shard, as one machine sees it.
+/// The status of a shard as seen by one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShardStatus {
-    /// Its number.
+    /// The shard's ID.
     pub shard: ShardId,
-    /// Its slots; none while the machine has not received the map.
+    /// The shard's slots, or an empty set if this node has not received the shard map yet.
     pub slots: Slots,
-    /// The last status of its member on that machine, if there is one.
+    /// The latest status of this node's replica of the shard, if there is one.
     pub member: Option<Arc<Status>>,
-    /// The same while that member is up to date. Otherwise it is what another machine's member has
-    /// reported, if any has: only leader, members, indexes, keys and sizes.
+    /// The best known status of the shard. This is the local replica's status while that replica is
+    /// up to date. Otherwise it is another node's report, if any, which contains only the leader,
+    /// members, indexes, key counts and sizes.
     pub known: Arc<Status>,
-    /// What that machine should be in it.
+    /// The role that this node should have in the shard.
     pub wanted: Wanted,
-    /// A move brings that machine's member, or takes it away.
+    /// True if a move is adding or removing this node's replica of the shard.
     pub is_moving: bool,
-    /// The writes and reads of that member since the layout has last changed. Only these can be
-    /// compared with those of a shard that is younger.
+    /// The local replica's write and read counts since the last layout change. Unlike lifetime
+    /// totals, these counts are comparable between older and newer shards.
     pub recent_commands: (u64, u64),
-    /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
+    /// True if the shard is several seconds late in copying a change to users, functions or
+    /// settings from the root group. Only the shard's leader reports this.
     pub lacks_copy: bool,
 }
 
 impl ShardStatus {
-    /// That of a shard of which the machine knows only what its own `member` does.
+    /// Creates a shard status from only the status of the local replica, `member`.
     pub fn of_member(shard: ShardId, member: Status) -> Self {
         let known = Arc::new(member);
         Self { shard, member: Some(Arc::clone(&known)), known, ..Self::default() }
     }
 
-    /// The status of the machine's own member, or else that of another machine's.
+    /// Returns the status of the local replica, or else the status that another node has reported.
     pub fn nearest(&self) -> &Status {
         self.member.as_ref().unwrap_or(&self.known)
     }
 
-    /// The word for the role of the machine's own member.
+    /// Returns the name of the local replica's Raft role, or `none` if this node has no replica.
     pub fn role(&self) -> &'static str {
         self.member.as_ref().map_or("none", |member| member.role.as_str())
     }

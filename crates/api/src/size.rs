@@ -1,4 +1,4 @@
-//! Sizes as people write them, `512mb` with the units of Redis, and as they read them.
+//! Parses byte sizes with Redis units, such as `512mb`, and formats sizes for display.
 
 /// The units. If one ends in another one, the longer one comes first.
 const UNITS: [(&str, u64); 17] = [
@@ -23,10 +23,10 @@ const UNITS: [(&str, u64); 17] = [
 /// More digits after the point would mean less than a byte.
 const DECIMALS_MAX: usize = 12;
 
-/// Bytes from text.
+/// Parses a size such as `512mb` into a number of bytes.
 ///
 /// # Errors
-/// It is not a size; the text tells what it must be.
+/// `text` is not a valid size. The message describes the accepted values.
 pub fn parse(text: &str) -> Result<u64, String> {
     let lower = text.trim().to_ascii_lowercase();
     let unit = UNITS.iter().find_map(|(unit, factor)| Some((lower.strip_suffix(unit)?, *factor)));
@@ -54,7 +54,8 @@ fn advice() -> String {
         .to_owned()
 }
 
-/// `bytes` as a setting would give them: with a unit of Redis, if that is exact.
+/// Formats `bytes` in the syntax of settings, using a Redis unit if the size is an exact multiple
+/// of that unit.
 pub fn show(bytes: u64) -> String {
     for (unit, factor) in [("gb", 1_u64 << 30), ("mb", 1 << 20), ("kb", 1 << 10)] {
         if bytes > 0 && bytes.is_multiple_of(factor) {

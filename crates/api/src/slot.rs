@@ -1,6 +1,6 @@
-//! Hash slots as in Redis Cluster.
+//! Computes the hash slot of a key as Redis Cluster does.
 
-/// Hash slots.
+/// The number of hash slots.
 pub const SLOTS: u16 = 16_384;
 
 /// CRC16-CCITT (XModem), the polynomial 0x1021 that Redis Cluster uses.

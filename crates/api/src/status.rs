@@ -1,9 +1,10 @@
-//! A member's view of itself and its group: plain figures, which the lower crates pass up.
+//! Defines the status that a member reports about itself and its Raft group. The status is plain
+//! data that the lower-level crates fill in.
 
 use crate::CommandId;
 use crate::alarm::{Alarm, AlarmScope};
 
-/// The version of Redis that a node says it is.
+/// The Redis version that a node reports to clients.
 pub const REDIS_VERSION: &str = "7.4.0";
 
 /// How often scripts have called a command.
@@ -11,32 +12,32 @@ pub const REDIS_VERSION: &str = "7.4.0";
 pub struct ScriptCalls {
     /// The command.
     pub command: CommandId,
-    /// All calls.
+    /// The total number of calls.
     pub calls: u64,
-    /// The calls that were answered with an error.
+    /// The number of calls that returned an error.
     pub failed: u64,
 }
 
 /// The role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Not a member of any cluster yet: waits until a member adds it.
+    /// The node is not in a cluster yet, and is waiting for a member to add it.
     Waiting,
     /// Receives the log, but has no vote.
     Learner,
     /// Follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks for votes.
+    /// The member is campaigning in an election.
     Candidate,
-    /// Leads.
+    /// The member is the leader of its Raft group.
     Leader,
-    /// Has stopped for good; the reason is in [`Status::stopped`].
+    /// The node has stopped permanently. [`Status::stopped`] contains the reason.
     Stopped,
 }
 
 impl Role {
-    /// The word for INFO, tables and JSON.
+    /// Returns the role's name as shown in INFO, tables and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -53,53 +54,55 @@ impl Role {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct MemberStatus {
-    /// Its number within the group; never reused.
+    /// The member's numeric Raft ID, which is never reused within the group.
     pub node: u64,
-    /// Its name, as given with `--id`.
+    /// The member's name, as configured with `--id`.
     pub id: String,
-    /// `host:port` for clients.
+    /// The `host:port` at which clients reach the member.
     pub addr: String,
-    /// `host:port` for other members.
+    /// The `host:port` at which other members reach the member.
     pub peer_addr: String,
     /// True for a voter, false for a learner.
     pub voter: bool,
     /// True for the leader.
     pub leader: bool,
-    /// True while it is not known to have applied what was committed a few seconds ago.
+    /// True unless the member is known to have applied the entries that were committed a few
+    /// seconds ago.
     pub is_catching_up: bool,
-    /// The last log index that it certainly has on disk (for other members, only the leader knows
-    /// this).
+    /// The highest log index known to be on the member's disk. Only the leader knows this for other
+    /// members.
     pub matched: u64,
-    /// How many entries it lacks, compared with the leader.
+    /// The number of log entries by which the member lags behind the leader.
     pub lag: u64,
-    /// True if it was heard of within an election timeout (for other members, only the leader knows
-    /// this).
+    /// True if the member has been in contact within an election timeout. Only the leader knows
+    /// this for other members.
     pub alive: bool,
-    /// For how many milliseconds the reporting node could not reach it; 0 if it can.
+    /// How many milliseconds the member has been unreachable from the reporting node, or 0 if it is
+    /// reachable.
     pub silent_ms: u64,
-    /// The plan for it, if it is a learner.
+    /// Whether the member will be promoted, if it is a learner.
     pub wish: Wish,
-    /// Its zone; empty if it has none.
+    /// The member's failure zone, or empty if none is configured.
     pub zone: String,
-    /// True for a learner that the [policy](Status::policy) keeps waiting, although it wants a
-    /// vote.
+    /// True if the member is a spare: a learner that has requested promotion, but that the
+    /// [policy](Status::policy) keeps in reserve.
     pub is_spare: bool,
 }
 
-/// The plan for a learner.
+/// Specifies whether a learner is promoted automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Wish {
-    /// It gets a vote when it has caught up.
+    /// The learner becomes a voter when it has caught up.
     #[default]
     Vote,
-    /// It stays a learner until somebody promotes it.
+    /// The member stays a learner until an operator promotes it.
     StaysLearner,
-    /// When it has caught up, it replaces the member with this number.
+    /// When the learner has caught up, it replaces the member with this Raft ID.
     Replaces(u64),
 }
 
 impl Wish {
-    /// The word for JSON.
+    /// Returns the name of this variant in JSON output.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Vote => "vote",
@@ -108,7 +111,7 @@ impl Wish {
         }
     }
 
-    /// The member that it will replace.
+    /// Returns the Raft ID of the member that the learner will replace, if any.
     pub fn replaces(self) -> Option<u64> {
         match self {
             Self::Replaces(node) => Some(node),
@@ -126,53 +129,54 @@ impl Wish {
 pub struct Status {
     /// This node's name.
     pub id: String,
-    /// This node's number; 0 while it is in no cluster.
+    /// This node's numeric Raft ID, or 0 if the node has not joined a cluster.
     pub node: u64,
-    /// `host:port` for others.
+    /// This node's advertised `host:port`.
     pub addr: String,
     /// The cluster's id in hexadecimal; empty while in no cluster.
     pub cluster: String,
-    /// The format that the cluster writes; 0 while in no cluster.
+    /// The cluster's active format version, or 0 if the node has not joined a cluster.
     pub format: u64,
     /// The highest format that this node supports.
     pub format_highest: u64,
-    /// The group.
+    /// The ID of the Raft group.
     pub group: u64,
-    /// Its role.
+    /// This node's role in the Raft group.
     pub role: Role,
-    /// True while it loads its data after a start, and can't serve anyone yet.
+    /// True while the node is loading its data at startup and cannot serve requests.
     pub loading: bool,
-    /// Why it stopped.
+    /// Why the node has stopped, or `None` while it is running.
     pub stopped: Option<String>,
-    /// What it waits for while it is in no cluster.
+    /// What the node is waiting for, if it has not joined a cluster yet.
     pub waits_for: Option<String>,
-    /// True when a member has refused to add it. The reason is in [`Status::waits_for`], and
-    /// somebody must correct it.
+    /// True if a member has refused to add this node. An operator must fix the cause, which
+    /// [`Status::waits_for`] describes.
     pub is_refused: bool,
-    /// The lasting troubles of this node, and of the members that it hears.
+    /// The active alarms of this node and of the members that it is in contact with.
     pub alarms: Vec<Alarm>,
     /// The members for which an operator has raised etcd's alarm NOSPACE; 0 stands for all.
     pub raised_alarms: Vec<u64>,
-    /// Why this node's own disk takes no writes: it is full, or too slow.
+    /// Why this node's disk cannot accept writes (it is full or too slow), if that is the case.
     pub read_only: Option<String>,
-    /// The problem that keeps a member from serving, and what to do. For example, the others refuse
-    /// it, or its state differs from theirs.
+    /// A problem that prevents this member from serving, with a remedy. For example, the other
+    /// members reject this member, or its state has diverged from theirs.
     pub trouble: Option<String>,
     /// The seed nodes that belong to other clusters, with their addresses and clusters.
     pub other_clusters: Option<String>,
-    /// The members that can't catch up, why not, and what to do. The leader tells this to all.
+    /// Describes the members that cannot catch up, the cause and a remedy. The leader sends this
+    /// text to all members.
     pub not_catching_up: Option<String>,
-    /// On the leader: by how many milliseconds its wall clock is ahead of the time by which keys
-    /// expire; negative if it is behind.
+    /// How many milliseconds the leader's wall clock is ahead of the clock used for key expiry, or
+    /// negative if it is behind. Only set on the leader.
     pub clock_ahead_ms: i64,
     /// The current term.
     pub term: u64,
-    /// The leader's number; 0 when none is known.
+    /// The leader's Raft ID, or 0 if no leader is known.
     pub leader: u64,
-    /// The number of the last leader that this node could reach; 0 if there was none yet.
+    /// The Raft ID of the last leader that this node could reach, or 0 if there was none.
     pub last_leader: u64,
-    /// True when this node has not reached a leader for longer than a change of leaders takes.
-    /// Clients should go to other nodes.
+    /// True if this node has been unable to reach a leader for longer than a normal failover.
+    /// Clients should use other nodes.
     pub is_cut_off: bool,
     /// Highest committed index.
     pub commit: u64,
@@ -184,13 +188,14 @@ pub struct Status {
     pub log_last: u64,
     /// Bytes of the log on disk.
     pub log_bytes: u64,
-    /// Segments of the log.
+    /// The number of log segment files.
     pub log_segments: u64,
-    /// Syncs of the log since start.
+    /// The number of log fsyncs since startup.
     pub fsyncs: u64,
-    /// Their 99th percentile, microseconds.
+    /// The 99th percentile of the log's fsync latency, in microseconds.
     pub fsync_p99_us: u64,
-    /// Why the log's disk makes this node a bad leader.
+    /// Set if the log's disk is too slow for this node to be a good leader. Contains the
+    /// explanation.
     pub disk_slow: Option<String>,
     /// The last snapshot's index.
     pub snapshot_index: u64,
@@ -198,13 +203,13 @@ pub struct Status {
     pub snapshot_bytes: u64,
     /// Snapshots made since start.
     pub snapshots_made: u64,
-    /// Snapshots that it has begun to send since start.
+    /// The number of outgoing snapshot transfers that the node has begun since startup.
     pub snapshots_sent: u64,
     /// Snapshots received since start.
     pub snapshots_installed: u64,
-    /// Times that all data was read again since start.
+    /// The number of scrubs since startup. A scrub rereads and verifies all data.
     pub scrubs: u64,
-    /// The index at which the data was last compared with those of the other members.
+    /// The log index at which this node's data was last compared with the other members' data.
     pub scrub_index: u64,
     /// For a snapshot that is being received: the bytes so far, and the total if known.
     pub snapshot_arriving: Option<(u64, Option<u64>)>,
@@ -216,10 +221,12 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// The policy for members, if there is one.
     pub policy: Option<crate::MemberPolicy>,
-    /// The shards, if the cluster has any. Keys are then those of the whole cluster, other amounts
-    /// and alarms those of the machine; role, members and indexes are the root's.
+    /// The status of each shard, or empty if the cluster is unsharded. In a sharded cluster, the
+    /// key counts of this `Status` cover the whole cluster, and other totals and alarms cover this
+    /// node. The role, members and log indexes refer to the root group.
     pub shards: Vec<crate::shards::ShardStatus>,
-    /// With shards: where they should be, and how full the machines are.
+    /// The target placement of the shards and each node's resource usage, if the cluster is
+    /// sharded.
     pub layout: Option<crate::placement::LayoutStatus>,
     /// Engine kind, "memory" or "disk".
     pub engine: &'static str,
@@ -229,11 +236,11 @@ pub struct Status {
     pub engine_payload_bytes: u64,
     /// Estimated resident bytes of the engine.
     pub engine_memory_bytes: u64,
-    /// The engine's memory that only waits to be freed. It does not count towards the limit.
+    /// Engine memory that is waiting to be freed. It does not count towards the memory limit.
     pub engine_waiting_bytes: u64,
     /// The engine's memory that is kept only for a snapshot, a backup or a long read.
     pub engine_held_bytes: u64,
-    /// How many parts of memory and keys of flushed databases wait to be freed.
+    /// The number of allocations and of keys in flushed databases that are waiting to be freed.
     pub engine_waiting: u64,
     /// Bytes of the engine's files; 0 for an engine in memory.
     pub engine_disk_bytes: u64,
@@ -244,24 +251,27 @@ pub struct Status {
     pub engine_flushes: u64,
     /// How many sorted runs on the disk a cold read may have to search.
     pub engine_runs: u64,
-    /// Reads of the disk for which the node's main thread had to wait.
+    /// The number of disk reads that blocked the event loop.
     pub engine_waited_reads: u64,
     /// Reads that had to wait for the disk since the start.
     pub cold_reads: u64,
-    /// Entries and reads whose scripts were restarted on another thread.
+    /// The number of log entries and reads whose scripts were restarted on a worker thread.
     pub script_reruns: u64,
-    /// The present limit for writes that add data: the smallest limit of all members.
+    /// The effective memory limit for writes that add data, which is the smallest limit of all
+    /// members.
     pub max_memory_bytes: u64,
-    /// What is evicted beyond that limit.
+    /// The eviction settings that apply when the memory limit is reached.
     pub eviction: crate::EvictionSettings,
-    /// No key expires, because an import has not ended.
+    /// True while key expiry is suspended because an import is in progress.
     pub holds_expiry: bool,
-    /// Versioned keys are refused, because an import from etcd has not ended.
+    /// True while requests on versioned keys are refused because an import from etcd is in
+    /// progress.
     pub imports_versioned: bool,
     /// For each logical database with keys: its number, the number of keys, and the number of keys
     /// with an expiry.
     pub databases: Vec<(u8, u64, u64)>,
-    /// Keys of flushed databases, or elements of deleted collections, are still stored.
+    /// True if keys of flushed databases, or elements of deleted collections, have not been freed
+    /// yet.
     pub has_garbage: bool,
     /// Write commands applied since start.
     pub writes: u64,
@@ -283,32 +293,33 @@ pub struct Status {
     pub keyspace_misses: u64,
     /// Keys of flushed databases, and deleted large collections, that were freed in the background.
     pub lazily_freed: u64,
-    /// Scripts that EVALSHA finds.
+    /// The number of scripts in the EVALSHA script cache.
     pub scripts: u64,
-    /// What the scripts that ran on this node have called.
+    /// Per-command counts of the calls made by scripts that ran on this node.
     pub script_calls: Vec<ScriptCalls>,
-    /// Without shards: the requests that they would refuse. The count is this node's, the names are
-    /// those of all members.
+    /// In an unsharded cluster, the cross-slot requests that would fail after sharding. The count
+    /// covers this node, and the names cover all members.
     pub cross_slot: crate::scope::CrossSlot,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// Elections this node has won since start.
     pub elections_won: u64,
-    /// Leaders that this node has followed or been since start.
+    /// The number of leader changes that this node has seen since startup, including elections that
+    /// it won.
     pub leader_changes: u64,
-    /// The scheduled backups; `None` if this node has no schedule.
+    /// The status of scheduled backups, or `None` if this node has no backup schedule.
     pub backup: Option<crate::backup::BackupStatus>,
 }
 
 impl Status {
-    /// Whether writes that add data are answered with `-OOM`, by the node's own rule.
+    /// Returns true if the node's memory usage causes writes that add data to fail with `-OOM`.
     pub fn is_over_memory(&self) -> bool {
         let max = self.max_memory_bytes;
         let used = self.engine_memory_bytes.saturating_sub(self.engine_waiting_bytes);
         self.engine == "memory" && max > 0 && used > max && !self.can_evict()
     }
 
-    /// True when there are keys that the policy allows to evict.
+    /// Returns true if any key is eligible for eviction under the eviction policy.
     pub fn can_evict(&self) -> bool {
         let policy = self.eviction.policy;
         let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
@@ -317,27 +328,27 @@ impl Status {
         policy.evicts() && self.databases.iter().any(has_victims)
     }
 
-    /// This machine's members of the shards.
+    /// Returns the status of each shard replica on this node.
     pub fn shard_members(&self) -> impl Iterator<Item = &Self> {
         self.shards.iter().filter_map(|shard| shard.member.as_deref())
     }
 
-    /// The keys of all databases.
+    /// Returns the total number of keys in all databases.
     pub fn keys(&self) -> u64 {
         self.databases.iter().map(|(_, keys, _)| keys).sum()
     }
 
-    /// The size of the data: in memory, or with the disk engine in its files.
+    /// Returns the size of the data in memory or, with the disk engine, in the engine's files.
     pub fn data_bytes(&self) -> u64 {
         if self.engine == "memory" { self.engine_memory_bytes } else { self.engine_disk_bytes }
     }
 
-    /// What the log, the snapshot and the engine take on the disk.
+    /// Returns the disk space used by the log, the snapshot and the engine.
     pub fn disk_bytes(&self) -> u64 {
         self.log_bytes + self.snapshot_bytes + self.engine_disk_bytes
     }
 
-    /// The first alarm because of which writes through this node are refused.
+    /// Returns the first alarm that causes this node to refuse writes.
     pub fn refusal(&self) -> Option<&Alarm> {
         self.alarms.iter().find(|it| it.kind.refuses_writes() && it.scope != AlarmScope::OtherNodes)
     }

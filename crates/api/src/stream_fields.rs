@@ -1,9 +1,9 @@
-//! The names and values of a stream's entry, as the keyspace stores them and hands them to DUMP:
-//! one after the other, each after its length, which has seven bits per byte.
+//! Encodes the field names and values of a stream entry for storage and for DUMP. The items are
+//! concatenated, and each is prefixed with its length as a varint with seven bits per byte.
 
 use std::ops::Range;
 
-/// Appends a name or a value.
+/// Appends a length-prefixed field name or value to `out`.
 pub fn put(out: &mut Vec<u8>, field: &[u8]) {
     let mut rest = field.len();
     while rest >= 0x80 {
@@ -14,7 +14,8 @@ pub fn put(out: &mut Vec<u8>, field: &[u8]) {
     out.extend_from_slice(field);
 }
 
-/// Maps the range of each name and value in `bytes` through `take`; `None` if the last is cut off.
+/// Calls `take` with the byte range of each field name and value in `bytes`, and collects the
+/// results. Returns `None` if the last item is truncated.
 #[inline]
 pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<T>> {
     let places = || std::iter::successors(place(bytes, 0), |field| place(bytes, field.end));

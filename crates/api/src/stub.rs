@@ -1,4 +1,5 @@
-//! A member for the tests and benchmarks of front-ends. It has only what a test gives it.
+//! Provides a stub implementation of [`Api`] for front-end tests and benchmarks. Each test supplies
+//! the behaviour that it needs.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use crate::{
     AdminRequest, Api, Args, Consistency, Error, Figures, Session, Spec, Status, Topology,
 };
 
-/// Each field answers the method of [`Api`] that has its name.
+/// A configurable test double. Each field implements the [`Api`] method of the same name.
 #[expect(missing_docs, missing_debug_implementations, reason = "its fields are functions")]
 pub struct Stub {
     pub open: Box<dyn Fn() -> Box<dyn Session>>,

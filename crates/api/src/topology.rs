@@ -1,5 +1,5 @@
-//! Which node a client should use: the groups, their slots and their members, as one node sees
-//! them. Clients of Redis Sentinel and of Redis Cluster ask for this.
+//! Derives the topology that a node reports to Redis Sentinel and Redis Cluster clients: the Raft
+//! groups with their slots and members.
 
 use std::ops::RangeInclusive;
 
@@ -8,31 +8,34 @@ use crate::shards::ShardStatus;
 use crate::slot::SLOTS;
 use crate::status::MemberStatus;
 
-/// The name under which Sentinel clients find the leader, unless a setting gives another.
+/// The default master name under which Sentinel clients look up the leader.
 pub const MASTER_NAME: &str = "quorate";
 
-/// The groups of a cluster.
+/// One node's view of the cluster, as reported to Sentinel and Cluster clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
-    /// See [`Status::is_cut_off`]. What such a node knows about the groups may be long out of date.
+    /// True if this node has lost contact with the leader, so that the topology may be long out of
+    /// date. See [`Status::is_cut_off`].
     pub is_cut_off: bool,
-    /// The group, if its last known leader has an address for clients. With shards it is the root.
+    /// The cluster's only Raft group, or the root group in a sharded cluster. Empty unless the
+    /// group's last known leader has a client address.
     pub groups: Vec<Group>,
-    /// What clients of Redis Cluster are shown. It is empty if `groups` is.
+    /// The masters reported to Redis Cluster clients. Empty if `groups` is empty.
     pub masters: Vec<Master>,
 }
 
-/// A master of Redis Cluster. Without shards that is the leader. With shards it is every machine,
-/// for the slots whose shards it leads: Redis Cluster knows no node that is also a replica.
+/// A node that is reported as a Redis Cluster master. In an unsharded cluster, the leader is the
+/// only master. In a sharded cluster, every node is the master of the slots whose shards it leads,
+/// because a Redis Cluster node cannot be both a master and a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Master {
-    /// The node.
+    /// The node that acts as the master.
     pub member: Member,
-    /// Its hash slots, in ascending order.
+    /// The master's hash slots, in ascending order.
     pub slots: Vec<RangeInclusive<u16>>,
-    /// The highest term of the groups that have these slots.
+    /// The highest term of the Raft groups that own the master's slots.
     pub epoch: u64,
-    /// Its replicas.
+    /// The members that are reported as this master's replicas.
     pub replicas: Vec<Member>,
 }
 
@@ -72,14 +75,14 @@ impl Master {
     }
 }
 
-/// Members that keep the same keys.
+/// A Raft group, whose members replicate the same keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// The hash slots of these keys.
+    /// The hash slots of the group's keys.
     pub slots: RangeInclusive<u16>,
     /// The current term.
     pub term: u64,
-    /// The leader; during an election, the last one.
+    /// The current leader, or the previous leader during an election.
     pub leader: Member,
     /// The other members that have an address for clients.
     pub followers: Vec<Member>,
@@ -89,21 +92,23 @@ pub struct Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Member {
-    /// 40 hexadecimal digits, as Redis has them: the same on every node, and never given twice.
+    /// A Redis-style node ID of 40 hexadecimal digits. All nodes report the same ID for a member,
+    /// and IDs are never reused.
     pub id: String,
-    /// `host:port` for clients.
+    /// The `host:port` at which clients reach the member.
     pub addr: String,
-    /// `host:port` for other members.
+    /// The `host:port` at which other members reach the member.
     pub peer_addr: String,
-    /// True for the node that reports.
+    /// True if this member is the reporting node.
     pub is_myself: bool,
     /// False for a learner.
     pub is_voter: bool,
-    /// True if the node that reports can't reach it.
+    /// True if the reporting node cannot reach this member.
     pub is_down: bool,
-    /// See [`MemberStatus::is_catching_up`]. Never true of the leader.
+    /// True if the member may be lagging. Always false for the leader. See
+    /// [`MemberStatus::is_catching_up`].
     pub is_catching_up: bool,
-    /// The last log index that it is known to have; 0 if that is not known.
+    /// The last log index that the member is known to have, or 0 if unknown.
     pub offset: u64,
 }
 
@@ -123,7 +128,7 @@ impl Topology {
         Self { is_cut_off: status.is_cut_off, groups: group.into_iter().collect(), masters }
     }
 
-    /// The group of the node that reports.
+    /// Returns the group to which the reporting node belongs.
     pub fn own_group(&self) -> Option<&Group> {
         self.groups.iter().find(|group| group.members().any(|member| member.is_myself))
     }
@@ -137,7 +142,8 @@ impl Group {
 }
 
 impl Member {
-    /// True if clients may be sent to it for data.
+    /// Returns true if the member is reachable and caught up, so that clients can be directed to
+    /// it.
     pub fn has_data_to_offer(&self) -> bool {
         !self.is_down && !self.is_catching_up
     }
@@ -156,8 +162,8 @@ impl Member {
     }
 }
 
-/// The id of the member with the number `node`. The number comes first, because tools show only the
-/// first eight digits.
+/// Returns the Redis-style node ID of the member with the Raft ID `node`. The Raft ID comes first,
+/// because tools show only the first eight digits.
 pub fn node_id(cluster: &str, node: u64) -> String {
     format!("{:08x}{:08x}{cluster:0>24}", node & 0xffff_ffff, node >> 32)
 }

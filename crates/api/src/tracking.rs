@@ -1,4 +1,5 @@
-//! Client-side caching: a node tells a connection which of the keys that it has read have changed.
+//! Defines key tracking for client-side caching: a node notifies a connection when a key that the
+//! connection has read changes.
 //!
 //! ```text
 //!   front-end --- Tracker::read(keys) ---> the node's table <--- the stream of changes
@@ -6,9 +7,9 @@
 //!       +------------- Invalidations <-----------+
 //! ```
 //!
-//! Keys are entered when a read is submitted, so no change can slip in between the read and the
-//! entry. A change may then be noticed while the read is under way. Its invalidation waits for the
-//! reply, because the client would otherwise keep a value that nobody tracks any more.
+//! Keys are registered when a read is submitted, so no change can be missed between the read and
+//! the registration. If a key changes while the read is in progress, the invalidation is sent after
+//! the reply. Otherwise the client would cache a value that is no longer tracked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -19,29 +20,29 @@ use bytes::Bytes;
 
 use crate::Error;
 
-/// Keys that a node tracks, unless `tracking-table-max-keys` is set.
+/// The default maximum number of tracked keys per node (`tracking-table-max-keys`).
 pub const TRACKED_KEYS_DEFAULT: usize = 1_000_000;
-/// Bytes of memory for these keys.
+/// The memory limit for a node's tracked keys.
 pub const TRACKED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Prefixes that one connection tracks.
+/// The maximum number of prefixes that one connection can track.
 pub const TRACKED_PREFIXES_MAX: usize = 1024;
-/// Bytes of memory for the prefixes of all connections of a node.
+/// The memory limit for the tracked prefixes of all connections of a node.
 pub const TRACKED_PREFIX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of invalidations that may wait for one connection.
 const INVALIDATION_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The same for all connections of a node.
+/// The maximum total size of the invalidations queued for all connections of a node.
 pub const INVALIDATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a client must drop from its cache.
+/// A message that tells a client which entries to drop from its cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invalidation {
-    /// These keys, in all databases.
+    /// Invalidates these keys in all databases.
     Keys(Keys),
-    /// Everything.
+    /// Invalidates the whole cache.
     All,
 }
 
-/// Names of keys. All connections that are told of them share their memory.
+/// The key names in an invalidation. All notified connections share one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
     names: Rc<[Bytes]>,
@@ -49,7 +50,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The names.
+    /// Returns the key names.
     #[must_use]
     pub fn names(&self) -> &[Bytes] {
         &self.names
@@ -65,7 +66,7 @@ impl FromIterator<Bytes> for Invalidation {
 }
 
 impl Invalidation {
-    /// The memory that it takes while it waits.
+    /// Returns the memory accounted for the invalidation while it is queued.
     #[must_use]
     pub fn weight(&self) -> usize {
         const OWN_BYTES: usize = 64;
@@ -76,8 +77,8 @@ impl Invalidation {
 /// Bytes that may always wait for one connection, even if the node is over its total limit.
 const FREE_BYTES: usize = 4 * 1024;
 
-/// The invalidations that wait for one connection. If they become too many, [`Invalidation::All`]
-/// takes their place, so a slow client loses its cache and never a message.
+/// The queue of invalidations for one connection. On overflow, [`Invalidation::All`] replaces the
+/// queued items, so a slow client loses its whole cache instead of missing an invalidation.
 #[derive(Debug)]
 pub struct Invalidations {
     state: RefCell<State>,
@@ -98,7 +99,7 @@ struct State {
 }
 
 impl Invalidations {
-    /// An empty queue, whose bytes count in `total`.
+    /// Creates an empty queue whose size is accounted in the node-wide counter `total`.
     #[must_use]
     pub fn new(total: Rc<Cell<usize>>) -> Self {
         Self { state: RefCell::default(), total }
@@ -109,7 +110,7 @@ impl Invalidations {
         self.state.borrow_mut().reads_begun += 1;
     }
 
-    /// Call this when the oldest read that has begun gets its reply.
+    /// Call this when the oldest outstanding read receives its reply.
     pub fn end_read(&self) {
         self.state.borrow_mut().reads_ended += 1;
     }
@@ -132,8 +133,9 @@ impl Invalidations {
         }
     }
 
-    /// The next invalidation that may be sent. Without a leader, reads may wait for seconds, so
-    /// `All` is sent at once, and again after those reads.
+    /// Removes and returns the next invalidation that can be sent. Without a leader, reads can take
+    /// seconds, so `All` is returned immediately and again after the outstanding reads have
+    /// completed.
     pub fn take(&self) -> Option<Invalidation> {
         let state = &mut *self.state.borrow_mut();
         let is_urgent = std::mem::take(&mut state.is_urgent);
@@ -164,30 +166,34 @@ impl Drop for Invalidations {
     }
 }
 
-/// The node's side of a connection that has a cache. Dropping it ends the tracking.
+/// Tracks keys on the node for one connection's client-side cache. Dropping the tracker stops
+/// tracking.
 ///
-/// Must: add an invalidation for each change of a key that was read, or that has one of the
-/// prefixes; add [`Invalidation::All`] whenever a change may have been missed.
+/// Must: queue an invalidation for each change to a key that was read or that matches a tracked
+/// prefix; queue [`Invalidation::All`] whenever a change may have been missed.
 pub trait Tracker {
-    /// The next submission of the session reads `keys`. Call [`Invalidations::begin_read`] first.
+    /// Registers the `keys` that the session's next submission reads. Call
+    /// [`Invalidations::begin_read`] first.
     fn read(&mut self, keys: &[&[u8]]);
-    /// From now on the connection hears of all keys with one of its prefixes, and of no others.
+    /// Adds tracked prefixes. From now on, the connection receives invalidations for exactly the
+    /// keys that match one of its prefixes.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when the node has no memory for them. None was added then.
+    /// [`Error::Overloaded`] if the node's memory limit for prefixes would be exceeded. In that
+    /// case, no prefix is added.
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error>;
-    /// Chooses whether the connection hears of its own writes. At first it does.
+    /// Sets whether the connection receives invalidations for its own writes. Enabled by default.
     fn hear_own_writes(&mut self, hears: bool);
 }
 
-/// What a node's table of tracked keys holds.
+/// Statistics about a node's tracking table for client-side caching.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrackingFigures {
-    /// Different keys.
+    /// The number of distinct tracked keys.
     pub keys: usize,
-    /// Pairs of a key and a connection.
+    /// The number of tracked (key, connection) pairs.
     pub items: usize,
-    /// Different prefixes.
+    /// The number of distinct tracked prefixes.
     pub prefixes: usize,
 }
 

@@ -1,9 +1,10 @@
-//! The versioned keys: a key space with revisions, history and leases, as etcd has it
-//! (`docs/decisions/0045`).
+//! Defines the API for versioned keys, an etcd-compatible key space with revisions, history and
+//! leases (`docs/decisions/0045`).
 //!
-//! Each request is a `VKV.*` command. [`Request`] spells it and parses its reply, so a front-end
-//! runs it over a [`Session`](crate::Session) or a [`Handle`](crate::Handle) like any other
-//! command. Revisions, versions and lease ids are signed, as in etcd; 0 means "none".
+//! Each request is a `VKV.*` command. [`Request`] encodes the command and parses its reply, so a
+//! front-end can execute it through a [`Session`](crate::Session) or a [`Handle`](crate::Handle)
+//! like any other command. As in etcd, revisions, versions and lease IDs are signed integers, and 0
+//! means "none".
 
 mod check;
 mod client;
@@ -42,16 +43,17 @@ use crate::{Consistency, OwnedArgs, OwnedCall, Reply};
 
 /// A request about versioned keys.
 pub trait Request {
-    /// What it is answered with.
+    /// The type of the response to this request.
     type Response: Response;
 
-    /// The command that executes it. For a request that can't write, this is a read.
+    /// Returns the command that executes this request. A request that cannot write uses a read
+    /// command.
     fn command(&self) -> CommandId;
 
-    /// The words of the command, its name first.
+    /// Returns the command's name followed by its arguments.
     fn args(&self) -> OwnedArgs;
 
-    /// A linearizable call of the command.
+    /// Builds a linearizable call that executes this request.
     fn call(&self) -> OwnedCall {
         OwnedCall {
             spec: command::spec(self.command()),
@@ -65,7 +67,7 @@ pub trait Request {
     /// Decodes the command's reply, which may have passed through RESP2 or RESP3.
     ///
     /// # Errors
-    /// The reply is an error, or is not one of this command.
+    /// Fails if the reply is an error or has an unexpected shape.
     fn parse(reply: Reply) -> Result<Self::Response, Refusal> {
         match reply {
             Reply::Error(error) => Err(Refusal::from(error)),

@@ -1,4 +1,5 @@
-//! A set of commands and subcommands, and how rules change it.
+//! Stores the set of commands and subcommands that an ACL selector allows, and applies rules to
+//! that set.
 
 use std::sync::LazyLock;
 

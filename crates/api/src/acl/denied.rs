@@ -1,29 +1,30 @@
-//! Why a command is not allowed, in Redis' words.
+//! Defines the reasons for which an ACL check denies a command, and formats them as Redis does.
 
 use crate::command::subcommand;
 use crate::{Args, ErrorCode, Reply, Spec};
 
-/// How the error of a script begins when one of its calls is denied. [`Denied::brief`] follows.
+/// The prefix of the error that a script receives when the ACL denies one of its calls. The text of
+/// [`Denied::brief`] follows the prefix.
 pub const IN_SCRIPT: &str = "ACL failure in script: ";
 
-/// The right that a user lacks. If its selectors give different reasons, the one declared last here
-/// is reported.
+/// The permission that a user is missing. If the user's selectors deny a command for different
+/// reasons, the variant declared last is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
-    /// The command.
+    /// The user may not run the command.
     Command,
-    /// The key at this position.
+    /// The user may not access the key at this argument index.
     Key(usize),
-    /// The channel at this position.
+    /// The user may not access the channel at this argument index.
     Channel(usize),
-    /// All keys, which this option of SORT may read.
+    /// The named SORT option can read arbitrary keys, but the user may not read all keys.
     AllKeys(&'static str),
-    /// All keys, which SYNC and MONITOR show.
+    /// SYNC and MONITOR expose all keys, but the user may not read all keys.
     AllData,
 }
 
 impl Denied {
-    /// The text, as ACL DRYRUN has it.
+    /// Returns the detailed denial message that ACL DRYRUN reports.
     pub fn text(self, user: &[u8], spec: &Spec, args: Args<'_>) -> Vec<u8> {
         let about = |what: &[u8], kind: &str| {
             [b"User ", user, b" has no permissions to access the '", what, b"' ", kind.as_bytes()]
@@ -49,7 +50,8 @@ impl Denied {
         }
     }
 
-    /// The text for the client. Unlike `text`, it does not name the denied key or channel.
+    /// Returns the denial message for the client. Unlike `text`, this omits the name of the denied
+    /// key or channel.
     pub fn brief(self, user: &[u8], spec: &Spec, args: Args<'_>) -> String {
         match self {
             Self::Command | Self::AllKeys(_) | Self::AllData => {
@@ -60,7 +62,7 @@ impl Denied {
         }
     }
 
-    /// The error for the client.
+    /// Returns the error reply for the denied command.
     pub fn reply(self, user: &[u8], spec: &Spec, args: Args<'_>) -> Reply {
         // In Redis this error comes from SORT, not from the ACL check, so its code is ERR.
         let is_sort = matches!(self, Self::AllKeys(_));

@@ -1,12 +1,12 @@
-//! Logins for all three protocols. A [`Caller`] is derived from what the client sends, the
-//! cluster's users and the node's own password.
+//! Authenticates Redis, HTTP and etcd clients. A login produces a [`Caller`] from the client's
+//! credentials, the cluster's users and the password configured on this node.
 
 use std::fmt;
 use std::hint::black_box;
 
 use super::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
 
-/// What a node was started with.
+/// Authenticates clients, using the password settings that this node was started with.
 #[derive(Clone, Default)]
 pub struct Logins {
     /// The hash of the password of `default`, as long as that user has no record.
@@ -15,12 +15,12 @@ pub struct Logins {
     is_unlocked: bool,
 }
 
-/// One way to log in under a user's name.
+/// One credential that is accepted for a user name, and the identity that the credential grants.
 #[derive(Debug)]
 pub struct Way<'a> {
-    /// The hash of a password; `None` if any password will do.
+    /// The hash of the accepted password, or `None` if any password is accepted.
     pub digest: Option<&'a str>,
-    /// The caller that this login yields.
+    /// The identity of a client that logs in with this credential.
     pub caller: Caller,
 }
 
@@ -48,18 +48,21 @@ impl Way<'_> {
 }
 
 impl Logins {
-    /// `is_unlocked` is ignored without a password, because it would let everybody in.
+    /// Creates the authenticator for a node whose `default` user has `password`. `is_unlocked` is
+    /// ignored without a password, because every client would otherwise get all permissions.
     pub fn new(password: Option<&str>, is_unlocked: bool) -> Self {
         let password = password.map(|password| digest(password.as_bytes()));
         Self { is_unlocked: is_unlocked && password.is_some(), password }
     }
 
-    /// True if the node's password gives all rights whatever the users' records say.
+    /// Returns true if the node's configured password grants all permissions, overriding the stored
+    /// ACL users.
     pub fn is_unlocked(&self) -> bool {
         self.is_unlocked
     }
 
-    /// The caller for a client without credentials; `None` if such a client must log in.
+    /// Returns the identity of a client without credentials, or `None` if authentication is
+    /// required.
     pub fn anybody(&self, users: &Users) -> Option<Caller> {
         match users.get(DEFAULT_USER) {
             Some(known) => {
@@ -69,14 +72,15 @@ impl Logins {
         }
     }
 
-    /// The caller for a client that sends no password: the user that its certificate names, or else
-    /// the caller for clients without credentials.
+    /// Returns the identity of a client that sends no password: the user named in its TLS
+    /// certificate, or else the result of [`Logins::anybody`].
     pub fn unasked(&self, users: &Users, certified_names: &[String]) -> Option<Caller> {
         let certified = users.certified(certified_names).ok();
         certified.map(|known| Caller::of(known, Proof::Certificate)).or_else(|| self.anybody(users))
     }
 
-    /// All ways to log in as `name`. The first one that accepts the password is used.
+    /// Returns all credentials accepted for the user `name`. A login uses the first one that
+    /// matches the client's password.
     pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
         let own = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
         let Some(known) = users.get(name) else {
@@ -95,7 +99,7 @@ impl Logins {
         ways
     }
 
-    /// The user `name`, if `password` is right.
+    /// Authenticates the user `name` with `password`. Returns `None` if the login fails.
     pub fn named(&self, users: &Users, name: &[u8], password: &[u8]) -> Option<Caller> {
         let given = digest(password);
         Some(match self.ways(users, name).into_iter().find(|way| way.admits(&given))?.caller {
@@ -106,8 +110,8 @@ impl Logins {
         })
     }
 
-    /// The user that `name` stands for over HTTP and in etcd's API. Their tools send a name of
-    /// their own, often `root`, with the password of `default`.
+    /// Resolves the user name in an HTTP or etcd login to either `name` or `default`. Tools for
+    /// these protocols send their own user name, often `root`, with the password of `default`.
     pub fn meant<'a>(&self, users: &Users, name: &'a [u8], password: &[u8]) -> &'a [u8] {
         let is_of_default = || {
             let given = digest(password);
@@ -118,7 +122,8 @@ impl Logins {
         if means_default { DEFAULT_USER } else { name }
     }
 
-    /// The user that has `password`, for a client that sends no name.
+    /// Authenticates a client that sends a password without a user name, by finding the user with
+    /// that password.
     pub fn bearer(&self, users: &Users, password: &[u8]) -> Option<Caller> {
         let given = digest(password);
         let of_node = self.ways(users, DEFAULT_USER).into_iter().find(|way| {
@@ -139,8 +144,8 @@ impl Logins {
         holder.map(|known| Caller::of(known, Proof::Password(given))).or(of_node)
     }
 
-    /// The credentials of `caller`, if a node that is behind could have accepted them wrongly. Such
-    /// a login is checked again after a read barrier.
+    /// Returns the credentials of `caller` if a lagging node could have accepted them because its
+    /// ACL users were outdated. Such a login is checked again after a read barrier.
     pub fn to_confirm(&self, caller: &Caller) -> Option<Proof> {
         match caller {
             Caller::Known(_, proof) => Some(proof.clone()),

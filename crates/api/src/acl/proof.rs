@@ -1,5 +1,5 @@
-//! The credentials with which a client has logged in. They are kept because a node that was behind
-//! must check them again.
+//! Records the identity and credentials of an authenticated client, so that a lagging node can
+//! check the login again after catching up.
 
 use std::sync::Arc;
 
@@ -7,24 +7,24 @@ use bytes::Bytes;
 
 use super::{AclVersion, DEFAULT_USER, Known, User, Users, digest};
 
-/// What a client has shown at its login.
+/// The credentials that a client presented when it logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Nothing: the user needed no password.
+    /// No credentials, because the user required no password.
     Nothing,
-    /// The password with this SHA-256.
+    /// A password, stored as its SHA-256 hash.
     Password(String),
-    /// A certificate with the user's name.
+    /// A TLS client certificate that contains the user's name.
     Certificate,
 }
 
 impl Proof {
-    /// The proof of a client that has sent `password`.
+    /// Hashes `password` into a [`Proof::Password`].
     pub fn password(password: &[u8]) -> Self {
         Self::Password(digest(password))
     }
 
-    /// True if this proof is still enough to log in as `user`.
+    /// Returns true if these credentials are still valid for `user`.
     pub fn holds_for(&self, user: &User) -> bool {
         let is_enough = match self {
             Self::Nothing => user.has_no_password(),
@@ -35,27 +35,29 @@ impl Proof {
     }
 }
 
-/// For whom a request is executed.
+/// The authenticated identity on whose behalf a request is executed.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// `default` with all rights: it has no record, or the node is unlocked.
+    /// The `default` user with all permissions. Used if no ACL rules are stored for `default`, or
+    /// if the node was started with `--unlock`.
     Free(AclVersion),
-    /// A user with a record.
+    /// A stored ACL user, and the credentials with which the client logged in.
     Known(Arc<Known>, Proof),
 }
 
 /// Why a login is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// Its user was deleted, or it was `default` without a record and that user now has one.
+    /// The user was deleted, or the client logged in as the implicit `default` user and ACL rules
+    /// have since been stored for `default`.
     UserGone,
-    /// Its user no longer accepts the proof.
+    /// The client's credentials are no longer valid for the user.
     Revoked,
 }
 
 impl Caller {
-    /// The caller's current ACL version among `users`, and its user. The user is `None` for a
-    /// `Free` caller, which has all rights.
+    /// Looks up the caller's current ACL version and user in `users`. The user is `None` for a
+    /// `Free` caller, which has all permissions.
     ///
     /// # Errors
     /// The login is no longer valid.
@@ -72,12 +74,12 @@ impl Caller {
         }
     }
 
-    /// A user with a record that has shown `proof`.
+    /// Creates the identity of a client that has logged in as the stored user `known` with `proof`.
     pub fn of(known: &Arc<Known>, proof: Proof) -> Self {
         Self::Known(Arc::clone(known), proof)
     }
 
-    /// The name of its user.
+    /// Returns the caller's user name.
     pub fn name(&self) -> Bytes {
         match self {
             Self::Free(_) => Bytes::from_static(DEFAULT_USER),

@@ -1,5 +1,5 @@
-//! etcd's roles: named rights on ranges of versioned keys, which users hold
-//! (`docs/decisions/0059`).
+//! Implements etcd's roles. A role is a named set of permissions on ranges of versioned keys, and
+//! can be granted to users (`docs/decisions/0059`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use super::User;
 use crate::versioned::{KeyRange, Ranges};
 use crate::{Args, CommandId, Spec};
 
-/// The name of the role that grants all versioned keys and needs no record. It is also the name of
-/// the user that must hold this role before authentication can be enabled.
+/// The name of the built-in role that grants access to all versioned keys. A user of the same name
+/// must hold this role before etcd authentication can be enabled.
 pub const ROOT: &[u8] = b"root";
 
-/// From this cluster format on, users may hold roles.
+/// The first cluster format version in which users can hold roles.
 pub const ROLES_FORMAT: u64 = 4;
 
-/// True for a command that stores a user with a role. An older member would take that command, but
-/// drop the role.
+/// Returns true if the command stores a user that holds a role. A member running an older version
+/// would accept the command but drop the role.
 pub fn gives_a_role(spec: &Spec, args: Args<'_>) -> bool {
     spec.id == CommandId::AclPut && !User::decode(args.at(4)).roles().is_empty()
 }
@@ -26,18 +26,18 @@ pub fn gives_a_role(spec: &Spec, args: Args<'_>) -> bool {
 /// The bytes that each role and each permission count towards the limit, besides the name or keys.
 const ITEM_BYTES: usize = 64;
 
-/// A right on one range.
+/// Permission to read or write one range of versioned keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission {
-    /// The keys.
+    /// The keys to which the permission applies.
     pub range: KeyRange,
-    /// They may be read.
+    /// Whether the keys may be read.
     pub reads: bool,
-    /// They may be written.
+    /// Whether the keys may be written.
     pub writes: bool,
 }
 
-/// A set of permissions.
+/// An etcd role, which is a set of permissions on key ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
     permissions: Vec<Permission>,
@@ -46,7 +46,7 @@ pub struct Role {
 }
 
 impl Role {
-    /// The role with these permissions.
+    /// Creates a role with the given permissions.
     pub fn new(mut permissions: Vec<Permission>) -> Self {
         permissions.sort();
         let ranges = |is_given: fn(&&Permission) -> bool| {
@@ -55,12 +55,12 @@ impl Role {
         Self { readable: ranges(|it| it.reads), writable: ranges(|it| it.writes), permissions }
     }
 
-    /// Its permissions, in the order of their keys.
+    /// Returns the role's permissions, sorted by key range.
     pub fn permissions(&self) -> &[Permission] {
         &self.permissions
     }
 
-    /// True when it allows all that `other` does.
+    /// Returns true if this role allows everything that `other` allows.
     pub fn covers(&self, other: &Self) -> bool {
         other.readable.iter().all(|range| self.readable.covers(&range))
             && other.writable.iter().all(|range| self.writable.covers(&range))
@@ -72,7 +72,7 @@ impl Role {
         ITEM_BYTES + name.len() + self.permissions.iter().map(of_one).sum::<usize>()
     }
 
-    /// Its record (`docs/internals/format.md`).
+    /// Encodes the role for storage (`docs/internals/format.md`).
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for Permission { range, reads, writes } in &self.permissions {
@@ -85,7 +85,7 @@ impl Role {
         out
     }
 
-    /// Reads a role's record; `None` if [`Role::encode`] did not write it.
+    /// Decodes the output of [`Role::encode`]. Returns `None` if `record` is malformed.
     pub fn decode(mut record: &[u8]) -> Option<Self> {
         let mut permissions = Vec::new();
         while let Some(access) = record.split_off_first() {
@@ -100,33 +100,33 @@ impl Role {
     }
 }
 
-/// All roles of a cluster, and whether etcd's authentication is enabled. Each number is a revision,
-/// or 0.
+/// All roles of a cluster, and the state of etcd authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     by_name: BTreeMap<Bytes, Arc<Role>>,
     bytes: usize,
-    /// The last change to a role, or to whether authentication is enabled.
+    /// The revision at which a role was last changed or authentication was last enabled or
+    /// disabled, or 0 if that has never happened.
     pub changed: u64,
-    /// The last change that took a right from a role.
+    /// The revision at which a role last lost a permission, or 0 if no role has lost one.
     pub narrowed: u64,
-    /// When authentication was enabled; 0 while it is off. From then on, a client without a
-    /// password can't use versioned keys.
+    /// The revision at which etcd authentication was enabled, or 0 while it is disabled. While it
+    /// is enabled, clients without a password cannot use versioned keys.
     pub enabled: u64,
 }
 
 impl Roles {
-    /// The role of this name.
+    /// Returns the stored role `name`, if it exists.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<Role>> {
         self.by_name.get(name)
     }
 
-    /// True if a user can be given this role.
+    /// Returns true if `name` is a stored role or the built-in `root` role.
     pub fn has(&self, name: &[u8]) -> bool {
         name == ROOT || self.by_name.contains_key(name)
     }
 
-    /// The names of the roles that have a record, in order.
+    /// Returns the names of the stored roles in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         self.by_name.keys()
     }

@@ -1,4 +1,5 @@
-//! One set of rules of a user: commands, and the keys and channels for which they are allowed.
+//! Implements an ACL selector: a set of allowed commands, together with the keys and channels that
+//! these commands may access.
 
 use crate::command::subcommand::{self, Subcommand};
 use crate::command::{Categories, Flags};
@@ -7,7 +8,7 @@ use crate::{Args, CommandId, Spec, glob};
 use super::allowed::{Allowed, Named, named, place};
 use super::denied::Denied;
 
-/// Why a rule is refused.
+/// The reason why an ACL rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Wrong {
     /// The rule names an unknown command or category.
@@ -16,13 +17,13 @@ pub enum Wrong {
     /// The text is not a valid rule.
     #[error("Syntax error")]
     Syntax,
-    /// A key pattern beside `~*`.
+    /// The rule adds a key pattern although `~*` already allows all keys.
     #[error(
         "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not \
          have any effect. Try 'resetkeys' to start with an empty list of patterns"
     )]
     BehindAllKeys,
-    /// A channel pattern beside `&*`.
+    /// The rule adds a channel pattern although `&*` already allows all channels.
     #[error(
         "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does \
          not have any effect. Try 'resetchannels' to start with an empty list of channels"
@@ -31,16 +32,17 @@ pub enum Wrong {
     /// The rule removes a password that the user does not have.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
-    /// `#` or `!` without a SHA-256.
+    /// The text after `#` or `!` is not a SHA-256 hash.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
          characters"
     )]
     BadDigest,
-    /// `+config|get|x`.
+    /// The rule restricts the first argument of a subcommand, as in `+config|get|x`.
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgOfSubcommand,
-    /// `+select|0 +set` as one rule.
+    /// The rule contains whitespace or a null byte, as when `+select|0 +set` is sent as one
+    /// argument.
     #[error(
         "A rule can't contain spaces or null characters; send each rule as a separate argument"
     )]

@@ -1,4 +1,5 @@
-//! What users may do, and how they are written, as in Redis.
+//! Tests that ACL rules are parsed, formatted and enforced as in Redis, and tests permissions on
+//! versioned keys.
 
 use std::sync::Arc;
 

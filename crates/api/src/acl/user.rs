@@ -1,4 +1,5 @@
-//! A user: passwords, and one or several sets of rules, of which one must allow a command.
+//! Defines an ACL user, which consists of passwords and one or more selectors (sets of rules). A
+//! command is allowed if at least one selector allows it.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -24,8 +25,9 @@ pub fn digest(password: &[u8]) -> String {
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// A user's passwords and rights. A user without rules is off, and may do nothing. Cloning must be
-/// cheap, because each change of a role copies all users that hold a role.
+/// An ACL user's passwords and permissions. A user without rules is disabled and has no
+/// permissions. Cloning must be cheap, because each change to a role copies all users that hold any
+/// role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct User {
@@ -45,14 +47,14 @@ pub struct User {
     pub(super) is_guest: bool,
 }
 
-/// One set of rules, as ACL GETUSER shows it.
+/// The rules of one ACL selector, formatted for ACL GETUSER.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// `-@all +get`.
+    /// The command rules, such as `-@all +get`.
     pub commands: Vec<u8>,
-    /// `~app:* %R~shared:*`.
+    /// The key patterns, such as `~app:* %R~shared:*`.
     pub keys: Vec<u8>,
-    /// `&news:*`.
+    /// The channel patterns, such as `&news:*`.
     pub channels: Vec<u8>,
 }
 
@@ -62,10 +64,11 @@ impl From<&Selector> for Rules {
     }
 }
 
-/// Joins rules in parentheses that span several arguments.
+/// Converts ACL SETUSER arguments into rules, joining each parenthesized selector that spans
+/// several arguments.
 ///
 /// # Errors
-/// The argument that opens a parenthesis which nothing closes.
+/// Returns the argument that contains an unmatched opening parenthesis.
 pub fn merge<'a>(args: impl IntoIterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut rules = Vec::new();
     let mut open: Option<(&[u8], Vec<u8>)> = None;
@@ -86,10 +89,10 @@ pub fn merge<'a>(args: impl IntoIterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>
     open.map_or(Ok(rules), |(first, _)| Err(first))
 }
 
-/// Rules.
+/// Methods that apply ACL rules.
 impl User {
-    /// The `default` user as long as nobody has changed it: with all rights, and with this password
-    /// if there is one.
+    /// Creates the implicit `default` user, which applies until rules are stored for `default`. The
+    /// user has all permissions, and requires `password` if one is given.
     pub fn implied(password: Option<&[u8]>) -> Self {
         let mut user = Self { is_on: true, has_no_password: password.is_none(), ..Self::default() };
         user.digests = Arc::new(Vec::from_iter(password.map(digest)));
@@ -104,7 +107,7 @@ impl User {
     /// Applies one rule of ACL SETUSER.
     ///
     /// # Errors
-    /// What is wrong with the rule. The user is left unchanged.
+    /// The rule is invalid. The user is left unchanged.
     pub fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
         let word = rule.to_ascii_lowercase();
         match (word.as_slice(), rule) {
@@ -138,7 +141,7 @@ impl User {
         Ok(())
     }
 
-    /// Gives it a role, or takes that away.
+    /// Grants the role `name` to the user if `is_held` is true, and revokes the role otherwise.
     pub fn set_role(&mut self, name: &[u8], is_held: bool) {
         let roles = Arc::make_mut(&mut self.roles);
         match (roles.binary_search_by(|role| (**role).cmp(name)), is_held) {
@@ -148,8 +151,8 @@ impl User {
         }
     }
 
-    /// Builds the ACL.PUT that replaces `before` with these rules for the user `name`. It has no
-    /// effect if that user was changed after the revision `changed`.
+    /// Builds the internal ACL.PUT command that changes the rules of the user `name` from `before`
+    /// to `self`. The command has no effect if the user was modified after the revision `changed`.
     pub fn in_place_of(&self, before: &Self, name: &[u8], changed: u64) -> OwnedArgs {
         let command = command::spec(CommandId::AclPut).name.as_bytes();
         let keeps: &[u8] = if self.covers(before) { b"1" } else { b"0" };
@@ -178,37 +181,39 @@ fn checked(digits: &[u8]) -> Result<String, Wrong> {
         .ok_or(Wrong::BadDigest)
 }
 
-/// Texts.
+/// Methods that format and parse a user.
 impl User {
-    /// The words for its state, as ACL GETUSER has them.
+    /// Returns the user's flags for ACL GETUSER, such as `on` and `nopass`.
     pub fn flags(&self) -> impl Iterator<Item = &'static str> {
         let is_on = if self.is_on { "on" } else { "off" };
         let checks = if self.skips_checks { "skip-sanitize-payload" } else { "sanitize-payload" };
         [Some(is_on), self.has_no_password.then_some("nopass"), Some(checks)].into_iter().flatten()
     }
 
-    /// The SHA-256 of its passwords.
+    /// Returns the SHA-256 hashes of the user's passwords.
     pub fn digests(&self) -> &[String] {
         &self.digests
     }
 
-    /// The names of its roles, in order. A role may have been deleted meanwhile.
+    /// Returns the sorted names of the user's roles, which can include roles that have since been
+    /// deleted.
     pub fn roles(&self) -> &[Bytes] {
         &self.roles
     }
 
-    /// Its sets of rules, beginning with the one outside of parentheses.
+    /// Returns the rules of each selector, starting with the root selector (the rules outside
+    /// parentheses).
     pub fn rules(&self) -> impl Iterator<Item = Rules> {
         self.selectors().map(Rules::from)
     }
 
-    /// The whole user, as ACL LIST shows it.
+    /// Formats the user's rules for ACL LIST.
     pub fn text(&self) -> Vec<u8> {
         self.text_with([b" (", b")"])
     }
 
-    /// The text that [`User::decode`] reads. Unlike in ACL LIST, parentheses are words of their
-    /// own, because a pattern may contain some.
+    /// Encodes the user for [`User::decode`]. Unlike in ACL LIST, the parentheses around selectors
+    /// are separate tokens, because patterns can contain parentheses.
     pub fn encode(&self) -> Vec<u8> {
         self.text_with([b" ( ", b" )"])
     }
@@ -253,7 +258,7 @@ impl User {
     }
 }
 
-/// Checks.
+/// Methods that check permissions.
 impl User {
     pub(super) fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&*self.root).chain(self.others.iter())
@@ -263,38 +268,42 @@ impl User {
         self.roles.iter().filter_map(|name| self.all_roles.as_ref()?.get(name).map(Arc::as_ref))
     }
 
-    /// True when its rules name this role.
+    /// Returns true if the user has been granted `role`.
     pub fn holds(&self, role: &[u8]) -> bool {
         self.roles.binary_search_by(|name| (**name).cmp(role)).is_ok()
     }
 
-    /// True when it has all versioned keys, and may manage their users.
+    /// Returns true if the user holds etcd's `root` role, which allows accessing all versioned keys
+    /// and managing etcd users.
     pub fn is_root(&self) -> bool {
         self.holds(ROOT)
     }
 
-    /// True for `default` without a password while etcd's authentication is enabled. It has no
-    /// versioned keys then, nor the commands for administrators, with which it could get them.
+    /// Returns true if this is the `default` user, it has no password, and etcd authentication is
+    /// enabled. Such a user cannot access versioned keys, or run the administrative commands that
+    /// could grant that access.
     pub fn is_guest(&self) -> bool {
         self.is_guest
     }
 
-    /// True when its rules allow no command, as for a user that was made through etcd's API.
+    /// Returns true if the user's ACL rules allow no command, so that any permissions come from
+    /// roles. This is the case for users created through the etcd API.
     pub fn has_only_roles(&self) -> bool {
         self.selectors().all(|selector| selector.allowed.are_none())
     }
 
-    /// True when it may use nothing but versioned keys.
+    /// Returns true if the user's rules allow no commands other than the commands on versioned
+    /// keys.
     pub fn has_only_versioned_keys(&self) -> bool {
         self.selectors().all(|selector| selector.allowed.are_only_versioned())
     }
 
-    /// True when clients may log in.
+    /// Returns true if the user is enabled, so that clients can log in.
     pub fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// True when clients need no password.
+    /// Returns true if the user has the `nopass` flag.
     pub fn has_no_password(&self) -> bool {
         self.has_no_password
     }
@@ -311,25 +320,26 @@ impl User {
         self.is_on && (self.has_no_password || is_right)
     }
 
-    /// True when nothing need be checked.
+    /// Returns true if the user has all permissions, so that ACL checks can be skipped.
     pub fn is_unrestricted(&self) -> bool {
         !self.is_guest && self.selectors().any(Selector::is_unrestricted)
     }
 
-    /// True when a pattern lets it read any key.
+    /// Returns true if one of the user's selectors allows reading all keys.
     pub fn reads_all_keys(&self) -> bool {
         self.selectors().any(Selector::reads_all_keys)
     }
 
-    /// True when it may have a backup, which has all keys and all users.
+    /// Returns true if the user may download a backup, which contains all keys and all users.
     pub fn may_back_up(&self) -> bool {
         self.is_unrestricted() || !self.is_guest && self.selectors().any(Selector::allows_backups)
     }
 
-    /// Checks that the user may run the command `args`, whose arity must already be checked.
+    /// Checks that the user may run the command `args`. The caller must already have validated the
+    /// arity.
     ///
     /// # Errors
-    /// What the user lacks.
+    /// Returns the missing permission.
     pub fn check(&self, spec: &'static Spec, args: Args<'_>) -> Result<(), Denied> {
         let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
         let is_versioned = spec.family == Family::Versioned;
@@ -361,13 +371,14 @@ impl User {
         Err(worst)
     }
 
-    /// True if it may subscribe to `channel`, which is a pattern if `is_pattern`.
+    /// Returns true if the user may subscribe to `channel`, which is a pattern if `is_pattern` is
+    /// true.
     pub fn may_hear(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.has_channel(channel, is_pattern))
     }
 
-    /// True when a pattern of keys covers `key`, for reading or for writing. Such a user may ask
-    /// whether it exists.
+    /// Returns true if the user may learn whether `key` exists, which requires a read or write
+    /// pattern that matches `key`.
     pub fn may_know(&self, key: &[u8]) -> bool {
         self.selectors().any(|selector| selector.names_key(key))
     }
@@ -380,7 +391,8 @@ impl User {
     }
 }
 
-/// The first option of a SORT, BY or GET, with which it may read arbitrary keys.
+/// Returns the name of the first option (BY or GET) that lets a SORT command read arbitrary keys,
+/// if there is one.
 #[must_use]
 pub fn sought(spec: &Spec, args: Args<'_>) -> Option<&'static str> {
     if !matches!(spec.id, CommandId::Sort | CommandId::SortRo) {

@@ -1,4 +1,5 @@
-//! All users of a cluster: a part of the replicated state, and the same on all members.
+//! Holds the cluster's ACL users. The users are part of the replicated state, so they are the same
+//! on all members.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,15 +10,17 @@ use bytes::Bytes;
 
 use super::{DEFAULT_USER, ROOT, Roles, User};
 
-/// Identifies, in the log, the rights under which a command was checked (`docs/decisions/0025`).
+/// Identifies the user permissions against which a command was checked. The version is logged with
+/// the command, so that the command has no effect if the permissions are revoked before it is
+/// applied (`docs/decisions/0025`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclVersion(pub u64);
 
 impl AclVersion {
-    /// The rights of the `default` user while it has no record.
+    /// The version of the implicit `default` user, valid while no rules are stored for `default`.
     pub const IMPLIED: Self = Self(0);
-    /// For callers that are not a user, such as a program that embeds the member. These rights
-    /// can't be revoked.
+    /// The version for callers that are not ACL users, such as a program that embeds the node.
+    /// Their permissions cannot be revoked.
     pub const TRUSTED: Self = Self(1);
 
     /// Derives a user's version after a change at `revision` that affects several users at once.
@@ -33,22 +36,25 @@ impl AclVersion {
     }
 }
 
-/// A user with a record.
+/// A stored ACL user, with its name and revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// Its name.
+    /// The user's name.
     pub name: Bytes,
-    /// Passwords and rights.
+    /// The user's passwords and permissions.
     pub user: User,
-    /// The revision of its creation. A user that is deleted and created again counts as a new one.
+    /// The revision at which the user was created. A user that is deleted and created again counts
+    /// as a new user.
     pub born: u64,
-    /// The revision of the change since which its rights have only grown.
+    /// The version of the user's permissions. The version changes when the user may have lost a
+    /// permission, but not when the user only gains permissions.
     pub acl_version: AclVersion,
-    /// The revision of the last change.
+    /// The revision at which the user was last modified.
     pub changed: u64,
 }
 
-/// The users that have records, with their rights adjusted for roles and etcd's authentication.
+/// The stored ACL users, with their effective permissions after applying roles and the state of
+/// etcd authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<Known>>,
@@ -59,37 +65,39 @@ pub struct Users {
 }
 
 impl Users {
-    /// The user of this name.
+    /// Returns the user `name` with its effective permissions.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<Known>> {
         self.by_name.get(name)
     }
 
-    /// The user `name` as it is stored, before roles are applied. `default` may have no record even
-    /// though `get` finds it.
+    /// Returns the user `name` as stored, before roles are applied. For `default`, this can return
+    /// `None` even if `get` returns a user.
     pub fn record(&self, name: &[u8]) -> Option<&Arc<Known>> {
         self.records.get(name).or_else(|| self.get(name).filter(|_| name != DEFAULT_USER))
     }
 
-    /// True if a login under this name means `default` when it has that user's password. etcd's
-    /// tools say `root`, and must not be locked out when their installer makes a user of that name.
+    /// Returns true if a login as `name` with the password of `default` is treated as a login as
+    /// `default`. etcd tools log in as `root`, and must not be locked out when their installer
+    /// creates a user of that name.
     pub fn may_mean_default(&self, name: &[u8]) -> bool {
         self.get(name).is_none_or(|known| name == ROOT && known.user.has_only_roles())
     }
 
-    /// The roles.
+    /// Returns the cluster's etcd roles.
     pub fn roles(&self) -> &Arc<Roles> {
         &self.roles
     }
 
-    /// `name`, if a user has it. `default` always exists.
+    /// Returns a copy of `name` if that user exists. `default` always exists.
     pub fn existing_name(&self, name: &[u8]) -> Option<Bytes> {
         (name == DEFAULT_USER || self.get(name).is_some()).then(|| Bytes::copy_from_slice(name))
     }
 
-    /// The user of a certificate with these names: the first one that exists.
+    /// Returns the user that a client certificate authenticates: the first of the certificate's
+    /// `names` that is an existing user.
     ///
     /// # Errors
-    /// Why the certificate logs nobody in.
+    /// No such user exists, or the user cannot log in with a certificate.
     pub fn certified(&self, names: &[String]) -> Result<&Arc<Known>, &'static str> {
         match names.iter().find_map(|name| self.get(name.as_bytes())) {
             None => Err("no user has this name"),
@@ -104,7 +112,7 @@ impl Users {
         }
     }
 
-    /// The user whose commands name this ACL version.
+    /// Returns the user whose current ACL version is `acl_version`.
     pub fn of_acl_version(&self, acl_version: AclVersion) -> Option<&Arc<Known>> {
         self.by_acl_version.get(&acl_version)
     }
@@ -114,23 +122,24 @@ impl Users {
         self.by_name.values()
     }
 
-    /// How many there are.
+    /// Returns the number of users.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// True when there is none.
+    /// Returns true if there are no users.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// True when `default` has a record. Its commands, and those of trusted callers, then carry an
-    /// ACL version.
+    /// Returns true if `default` is a stored user. In that case, commands from `default` and from
+    /// trusted callers carry an ACL version in the log.
     pub fn has_default(&self) -> bool {
         !self.by_name.is_empty() && self.by_name.contains_key(DEFAULT_USER)
     }
 
-    /// True when a command that was checked under `acl_version` may still take effect.
+    /// Returns true if `acl_version` is still valid, so that a command authorized under that
+    /// version may take effect.
     #[inline]
     pub fn uphold(&self, acl_version: AclVersion) -> bool {
         match acl_version {
@@ -140,7 +149,7 @@ impl Users {
         }
     }
 
-    /// Enters a user, in place of one of the same name.
+    /// Inserts a user, replacing any user with the same name.
     pub fn put(&mut self, known: Known) {
         self.records.remove(&known.name);
         if known.name == DEFAULT_USER || !known.user.roles().is_empty() {
@@ -149,7 +158,7 @@ impl Users {
         self.enter(self.with_roles(known));
     }
 
-    /// Replaces the roles.
+    /// Replaces the roles and recomputes the effective permissions of the affected users.
     pub fn set_roles(&mut self, roles: Roles) {
         self.roles = Arc::new(roles);
         let mut records = Vec::from_iter(self.records.values().map(|known| Known::clone(known)));
@@ -201,7 +210,7 @@ impl Users {
         self.by_name.insert(known.name.clone(), known);
     }
 
-    /// Removes a user; false where there is none.
+    /// Removes the user `name`. Returns false if the user does not exist.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         self.records.remove(name);
         self.leave(name)
@@ -215,7 +224,7 @@ impl Users {
     }
 }
 
-/// The users as a member has applied them, for the front-ends on its thread.
+/// Publishes a member's currently applied ACL users to the front-ends on the member's thread.
 #[derive(Default)]
 pub struct Roster {
     applied: RefCell<Arc<Users>>,
@@ -233,17 +242,19 @@ impl std::fmt::Debug for Roster {
 }
 
 impl Roster {
-    /// The users at this moment.
+    /// Returns the current users.
     pub fn users(&self) -> Arc<Users> {
         Arc::clone(&self.users.borrow())
     }
 
-    /// Calls `listener` at each change, before any command is checked again.
+    /// Registers `listener` to be called after each change to the users, before any further command
+    /// is checked.
     pub fn listen(&self, listener: impl Fn() + 'static) {
         self.listeners.borrow_mut().push(Rc::new(listener));
     }
 
-    /// Takes over the users that the member has applied, and calls the listeners if they differ.
+    /// Publishes the `users` that the member has applied, and calls the listeners if the users have
+    /// changed.
     pub fn follow(&self, users: &Arc<Users>) {
         if Arc::ptr_eq(&self.applied.borrow(), users) {
             return;
@@ -252,8 +263,9 @@ impl Roster {
         self.publish();
     }
 
-    /// Sets this node's password for `default`, which counts while that user has no record. Call
-    /// this before serving clients, or etcd's authentication would make `default` a guest.
+    /// Sets this node's password for `default`, which applies while no rules are stored for that
+    /// user. Call this before serving clients. Otherwise, with etcd authentication enabled,
+    /// `default` would be restricted as a user without a password.
     pub fn set_password(&self, password: &[u8]) {
         self.implied.replace(Some(User::implied(Some(password))));
         self.publish();

@@ -1,4 +1,4 @@
-//! Rights on versioned keys (`docs/decisions/0045`).
+//! Checks a user's permissions for commands on versioned keys (`docs/decisions/0045`).
 
 use std::cell::OnceCell;
 
@@ -148,9 +148,10 @@ impl User {
         Err(worst)
     }
 
-    /// Confines a call that revokes or renews a lease, or lists its keys, to the keys that this
-    /// user has. Only the state knows the keys of a lease, so without this the user needs all keys.
-    /// Other calls stay as they are.
+    /// Appends the user's permitted key ranges and patterns to a call that revokes or renews a
+    /// lease, or lists its keys. Only the state machine knows which keys are attached to a lease,
+    /// so without these arguments the user would need access to all keys. Other calls are
+    /// unchanged.
     pub fn confine(&self, call: &mut OwnedCall) {
         let (spec, args) = (named_in_rules(call.spec), call.args.as_args());
         if spec.family != Family::Versioned || spec.id != Id::VkvLease {

@@ -1,13 +1,14 @@
-//! The rights of a watch, which lasts through changes of roles.
+//! Tracks the permissions of a watch stream, so that the stream survives role changes that do not
+//! affect its user.
 
 use std::sync::Arc;
 
 use super::{AclVersion, Known, Role, Users};
 
-/// The rights under which a stream's watchers were created.
+/// The permissions with which a stream's watchers were created.
 ///
-/// When any role loses a right, all users with roles get another ACL version. That must not end the
-/// watches of those who have lost nothing.
+/// When any role loses a permission, all users with roles get a new ACL version. This type keeps
+/// the watches of unaffected users from being cancelled.
 #[derive(Clone, Debug)]
 pub struct WatchRights {
     acl_version: AclVersion,
@@ -16,14 +17,14 @@ pub struct WatchRights {
 }
 
 impl WatchRights {
-    /// The rights that `acl_version` has among `users`.
+    /// Captures the permissions that `acl_version` currently has in `users`.
     pub fn of(users: &Users, acl_version: AclVersion) -> Self {
         let known = users.of_acl_version(acl_version).filter(|it| !it.user.roles().is_empty());
         let holder = known.and_then(|it| Some((it.clone(), users.record(&it.name)?.acl_version)));
         Self { acl_version, holder }
     }
 
-    /// False if the user has lost one of these rights.
+    /// Returns true if the user still has all of the captured permissions.
     pub fn holds(&mut self, users: &Users) -> bool {
         if users.uphold(self.acl_version) {
             return true;
@@ -44,7 +45,8 @@ impl WatchRights {
         holds
     }
 
-    /// Adds the rights that the user has gained. A new watcher may rely on them.
+    /// Adds the permissions that the user has gained since they were captured, because a new
+    /// watcher may rely on them.
     pub fn widen(&mut self, users: &Users) {
         if self.holds(users) {
             *self = Self::of(users, self.acl_version);

@@ -1,5 +1,5 @@
-//! What a node and the thread that stores its archive say to each other, and the archive's status
-//! (`docs/decisions/0065`).
+//! Defines the status of the log archive, which enables point-in-time recovery, and the messages
+//! between a node and the thread that stores archive files (`docs/decisions/0065`).
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
@@ -7,116 +7,122 @@ use tokio::sync::{mpsc, oneshot};
 use crate::Error;
 use crate::shards::ShardId;
 
-/// The state after an entry. The order is that of the log.
+/// A recovery point: the state after applying a log entry. Points sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Point {
     /// The entry's index.
     pub index: u64,
-    /// Its timestamp, in Unix milliseconds.
+    /// The entry's timestamp, in Unix milliseconds.
     pub at_ms: u64,
 }
 
 /// The consecutive entries in one file of the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// The id of their cluster.
+    /// The ID of the cluster that wrote the entries.
     pub cluster: String,
-    /// The index of the first one.
+    /// The index of the first entry in the file.
     pub first: u64,
-    /// The last one.
+    /// The index and timestamp of the last entry in the file.
     pub end: Point,
 }
 
-/// Consecutive entries that the archive lacks.
+/// A range of log entries that is missing from the archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
-    /// The first one; 0 if they are from before the archive began.
+    /// The index of the first missing entry, or 0 if the gap precedes the start of the archive.
     pub first: u64,
-    /// The last one.
+    /// The index of the last missing entry.
     pub last: u64,
 }
 
-/// How far the archive is.
+/// The end of the log archive and its most recent gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
-    /// Its last entry, which has the index 0 if there is none.
+    /// The last archived entry. Its index is 0 if the archive is empty.
     pub end: Point,
-    /// The newest entries that it is known to lack. Only a later backup can be brought to its end.
+    /// The most recent known gap. Only a backup taken after this gap can be rolled forward to the
+    /// end of the archive.
     pub missing: Gap,
 }
 
-/// A step that touches the destination, and may therefore hang. An error is a text for people.
+/// A request to the archive thread. Each request accesses the backup location and may therefore
+/// hang. Errors are human-readable messages.
 #[derive(Debug)]
 pub enum Errand {
     /// Finds the end of the archive, and any gap after the entry `since`.
     Find {
         /// The id of the cluster.
         cluster: String,
-        /// An index near the end, so that the earlier files need not be listed.
+        /// A log index near the end of the archive, so that earlier files need not be listed.
         since: u64,
-        /// Takes the answer.
+        /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<Reach, String>>,
     },
-    /// Stores a file, which gets its name only after it was read back and checked.
+    /// Stores an archive file. The file gets its final name only after it has been read back and
+    /// verified.
     Store {
-        /// Its entries.
+        /// The range of log entries in the file.
         run: Run,
-        /// A random number for its temporary name: two members may store the same entries.
+        /// A random number that makes the temporary file name unique, because two members may store
+        /// the same entries.
         token: u64,
-        /// Its bytes. They may end early.
+        /// The file's content in chunks. The stream may end before the file is complete.
         pieces: mpsc::Receiver<Result<Bytes, Error>>,
-        /// Takes the answer.
+        /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,
     },
-    /// With shards: replaces the file that says how far the archive of each group is whole.
+    /// In a sharded cluster, replaces the file that records the point up to which each Raft group's
+    /// archive is complete.
     StoreEnds {
-        /// The id of the root's cluster.
+        /// The cluster ID of the root group.
         cluster: String,
-        /// The name of this machine, for the file's temporary name.
+        /// The name of this node, used in the temporary file name.
         by: String,
-        /// For the root and each shard: an entry of its archive, and a time up to which no client's
-        /// write has followed that entry.
+        /// For the root group and each shard, the index of an archived entry, and a time up to
+        /// which no client write has followed that entry.
         ends: Vec<Point>,
-        /// Takes the answer.
+        /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,
     },
 }
 
-/// The archive, as a member sees it. A machine with shards has the worst of all groups, with the
-/// indexes of the root.
+/// The state of the log archive as seen by a member. In a sharded cluster, a node reports the worst
+/// state of any Raft group, with the log indexes of the root group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
-    /// Its last entry; `None` until a member has looked at the destination.
+    /// The last archived entry, or `None` until a member has inspected the backup location.
     pub end: Option<Point>,
-    /// No client's write up to this entry waits for it.
+    /// The log index up to which no client write is waiting to be archived.
     pub settled: u64,
-    /// The member that has stored the last file; empty if that is not known.
+    /// The member that stored the latest archive file, or empty if unknown.
     pub by: String,
-    /// The first and the last state of the newest span that can be restored.
+    /// The start and end of the latest point-in-time recovery window.
     pub restorable: Option<(Point, Point)>,
-    /// For how long the oldest entry has waited that should be in it.
+    /// How long the oldest pending entry has been waiting to be archived, in milliseconds.
     pub lag_ms: u64,
-    /// True if that is much longer than the interval.
+    /// True if `lag_ms` is much longer than the archive interval.
     pub is_overdue: bool,
-    /// Entries that it lacks and that the last backup lacks, too. Another backup is due then.
+    /// Entries that are in neither the archive nor the last backup. Such a gap makes a new backup
+    /// due.
     pub gap: Option<Gap>,
-    /// The shard whose entries those are, unless they are of this member's own log.
+    /// The shard whose archive has the gap, or `None` if the gap is in this member's own log.
     pub shard_of_gap: Option<ShardId>,
-    /// Why a member could not add to it, since it has last grown.
+    /// The error of a failed archiving attempt, if one has failed since the archive last grew.
     pub failure: Option<String>,
-    /// What has happened since this member started.
+    /// Archiving counters since this member started.
     pub counts: ArchiveCounts,
 }
 
-/// What has happened to the archive since a member started.
+/// Archiving counters since this member started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveCounts {
-    /// The files that this member has stored.
+    /// The number of archive files that this member has stored.
     pub files: u64,
-    /// Their size.
+    /// The total size of the archive files that this member has stored.
     pub bytes: u64,
-    /// Its attempts that have failed.
+    /// The number of failed archiving attempts on this member.
     pub failures: u64,
-    /// The gaps of which it has learned.
+    /// The number of archive gaps that this member has observed.
     pub gaps: u64,
 }

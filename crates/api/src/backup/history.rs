@@ -1,4 +1,5 @@
-//! What the members know of the scheduled backups: one record of the replicated state.
+//! Defines the backup schedule and the history of scheduled backups. Members share the history as
+//! one record in the replicated state.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -8,39 +9,41 @@ use crate::shards::ShardId;
 
 /// The longest text in the record. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 600;
-/// The longest record: it has ten texts, of which seven are names, and a few numbers for each
-/// shard.
+/// The maximum size of an encoded [`History`], which contains ten strings (seven of them names) and
+/// a few numbers for each shard.
 pub const HISTORY_BYTES_MAX: usize = 10 * 1024;
 /// The least time by which a backup may be late. With less, a change of leader would be enough to
 /// make it overdue.
 const GRACE_MS_MIN: u64 = 10_000;
 
-/// Where backups go, how often, and which ones stay.
+/// The location, interval and retention settings of scheduled backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
-    /// A directory, or `s3://bucket/prefix`.
+    /// The backup location: a directory or `s3://bucket/prefix`.
     pub destination: String,
-    /// The host and port of the S3 server, if one was named; otherwise empty.
+    /// The host and port of the configured S3 endpoint, or empty if none is configured.
     pub endpoint: String,
-    /// The ids of the keys, with commas between them. The last one encrypts. Empty without a key.
+    /// The comma-separated IDs of the encryption keys, or empty without encryption. The last key
+    /// encrypts new backups.
     pub key_ids: String,
-    /// The interval.
+    /// The interval between backups.
     pub every: Duration,
     /// How many backups are kept.
     pub keep: usize,
-    /// How old they may get.
+    /// The maximum age of retained backups.
     pub max_age: Option<Duration>,
-    /// For how many days one more is kept.
+    /// The number of days for which one additional backup per day is retained.
     pub keep_daily: usize,
-    /// For how many weeks one more is kept.
+    /// The number of weeks for which one additional backup per week is retained.
     pub keep_weekly: usize,
     /// How often the log is added to the archive; `None` if there is no archive.
     pub archive_every: Option<Duration>,
 }
 
 impl Schedule {
-    /// The destination as the record has it. Two servers may have buckets of the same name.
-    /// Another key makes it another place, so that a backup with that key is due at once.
+    /// Returns the string that identifies the backup location in the history. The string includes
+    /// the S3 endpoint, because two servers can have buckets with the same name. It also includes
+    /// the encryption key's ID, so that a new key makes a backup due immediately.
     pub fn place(&self) -> String {
         let Self { destination, endpoint, key_ids, .. } = self;
         let at = if endpoint.is_empty() { "" } else { " at " };
@@ -58,82 +61,88 @@ impl Schedule {
 /// A backup that was stored, read back and verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Success {
-    /// When it was begun, in Unix milliseconds.
+    /// The time at which the backup started, in Unix milliseconds.
     pub at_ms: u64,
-    /// The log index of its state.
+    /// The log index of the state that the backup contains.
     pub index: u64,
-    /// The size of its file.
+    /// The size of the backup file.
     pub bytes: u64,
-    /// The name of its file.
+    /// The name of the backup file.
     pub name: String,
-    /// The member that made it.
+    /// The member that created the backup.
     pub by: String,
-    /// Where it went: the [`Schedule::place`] of that member.
+    /// The backup location, as returned by [`Schedule::place`] on the member that created the
+    /// backup.
     pub place: String,
 }
 
-/// An attempt that failed.
+/// A failed attempt to create a scheduled backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failure {
-    /// When it failed, in Unix milliseconds.
+    /// The time of the failure, in Unix milliseconds.
     pub at_ms: u64,
-    /// The member that tried.
+    /// The member that attempted the backup.
     pub by: String,
-    /// The cause.
+    /// The error message.
     pub reason: String,
 }
 
 /// The member that is making a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Maker {
-    /// Its name.
+    /// The member's name.
     pub by: String,
     /// A random number, so that a restarted process does not mistake an earlier attempt for its
     /// own.
     pub token: u64,
 }
 
-/// How far back the archive reaches, as the maker of a backup has found it.
+/// The start of the point-in-time recovery window, as determined by the member that created a
+/// backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Restorable {
-    /// The oldest backup after which no entry is missing.
+    /// The oldest backup after which the archive has no gaps.
     pub from: Point,
-    /// The archive's last entry at that time. The next maker lists only the files after it.
+    /// The index of the last archived entry at the time of the check for gaps. The next check lists
+    /// only later files.
     pub checked: u64,
 }
 
-/// What the root's record says of a shard. The numbers are indexes of that shard's log.
+/// One shard's part of the backup history that the root group stores. All fields are indexes in
+/// that shard's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardHistory {
-    /// Its state in the last good backup.
+    /// The shard's log index in the last successful backup.
     pub last: u64,
-    /// Its state in the backup of [`Restorable::from`]; 0 if that is not known, or lacks it.
+    /// The shard's log index in the backup [`Restorable::from`], or 0 if the index is unknown or
+    /// that backup does not contain the shard.
     pub from: u64,
-    /// As [`Restorable::checked`].
+    /// The index up to which the shard's archive was checked for gaps. See [`Restorable::checked`].
     pub checked: u64,
 }
 
-/// The last scheduled backups, and the attempts that have failed since.
+/// The replicated record of the last successful scheduled backup and of later attempts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The cluster's id. A restored cluster has the record of the old one, and must ignore it.
+    /// The ID of the cluster that wrote this history. A restored cluster inherits the history of
+    /// the original cluster and must ignore it.
     pub cluster: String,
-    /// The last good backup.
+    /// The last successful backup.
     pub last: Option<Success>,
-    /// The last failure since then.
+    /// The latest failure since the last successful backup.
     pub failure: Option<Failure>,
-    /// All failures.
+    /// The total number of failed attempts.
     pub failures: u64,
-    /// The failures since the last good backup.
+    /// The number of failures since the last successful backup.
     pub failures_in_a_row: u64,
-    /// The attempt that is under way.
+    /// The member that is currently creating a backup, if any.
     pub maker: Option<Maker>,
-    /// A verified backup whose file was about to get its final name. If its maker has stopped
-    /// since, the file may or may not have that name.
+    /// A verified backup whose file was about to get its final name. If the member that created the
+    /// backup has stopped since, the file may or may not have that name.
     pub pending: Option<Success>,
-    /// How far back the archive reaches in the place of `last`.
+    /// The start of the point-in-time recovery window in the location of the backup `last`.
     pub restorable: Option<Restorable>,
-    /// The same for each shard, shard 1 first.
+    /// The backup and archive indexes of each shard, starting with shard 1.
     pub shards: Vec<ShardHistory>,
 }
 
@@ -194,7 +203,7 @@ impl Decoder<'_> {
 }
 
 impl History {
-    /// The bytes of the record.
+    /// Encodes the history for storage in the replicated state.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put(&mut out, &[self.failures, self.failures_in_a_row], &[&self.cluster]);
@@ -219,8 +228,9 @@ impl History {
         out
     }
 
-    /// What the archive of `shard` must know of the root's record, with the indexes of its own log.
-    /// A backup from before its split leads to its state at the entry `forked_at`.
+    /// Converts the root group's history into the history that the archiver of `shard` needs, with
+    /// indexes in the shard's log. A backup that predates the split which created the shard counts
+    /// as a backup at the index `forked_at`.
     #[must_use]
     pub fn of_shard(&self, shard: ShardId, forked_at: u64) -> Self {
         let own = (1..).zip(&self.shards).find(|(number, _)| *number == shard.0);
@@ -264,26 +274,27 @@ impl History {
     }
 }
 
-/// The scheduled backups, as a member with a schedule sees them.
+/// The state of scheduled backups, as seen by a member that has a backup schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupStatus {
     /// This member's schedule.
     pub schedule: Schedule,
-    /// How often the record was written. BACKUP.RECORD compares it.
+    /// The number of times that the history has been written. BACKUP.RECORD uses this version for
+    /// compare-and-set.
     pub version: u64,
-    /// The record.
+    /// The replicated backup history.
     pub history: History,
-    /// True if there was no good backup for two intervals.
+    /// True if no backup has succeeded for two backup intervals.
     pub is_overdue: bool,
-    /// The archive, if the schedule has one.
+    /// The status of the log archive, if archiving is enabled.
     pub archive: Option<ArchiveStatus>,
 }
 
-/// Measures the age of the last good backup.
+/// Measures the age of the last successful backup.
 ///
-/// A backup's time is the timestamp of an entry, which may be far from any wall clock, so it is
-/// compared with the last entry's. Timestamps stand still while no entry is applied, so the time on
-/// the member's monotonic clock is counted, too.
+/// A backup's time is the timestamp of a log entry, which can differ widely from any wall clock, so
+/// it is compared with the timestamp of the last applied entry. That timestamp does not advance
+/// while no entries are applied, so the member's monotonic clock is also used.
 #[derive(Debug, Default)]
 pub struct Age(Cell<Option<Sighting>>);
 
@@ -296,7 +307,8 @@ struct Sighting {
 }
 
 impl Age {
-    /// The age for a member whose last entry has `timestamp_ms`; its uptime if there is no backup.
+    /// Returns the age of the last successful backup, or `uptime_ms` if there is no backup.
+    /// `timestamp_ms` is the timestamp of the member's last applied entry.
     pub fn in_ms(&self, history: &History, timestamp_ms: u64, uptime_ms: u64) -> u64 {
         let Some(last) = &history.last else { return uptime_ms };
         let age_ms = timestamp_ms.saturating_sub(last.at_ms);
@@ -308,7 +320,8 @@ impl Age {
 }
 
 impl BackupStatus {
-    /// The status when the last good backup has this [`Age`].
+    /// Creates the status. `age_ms` is the [`Age`] of the last successful backup, which determines
+    /// whether a backup is overdue.
     pub fn new(schedule: Schedule, (version, history): (u64, History), age_ms: u64) -> Self {
         let every_ms = schedule.every_ms();
         let is_overdue = age_ms > every_ms.saturating_add(every_ms.max(GRACE_MS_MIN));

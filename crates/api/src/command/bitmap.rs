@@ -1,4 +1,4 @@
-//! Strings as rows of bits.
+//! Declares the bitmap commands, which treat a string as an array of bits.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

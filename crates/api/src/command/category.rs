@@ -1,10 +1,11 @@
-//! The ACL categories of commands, as Redis has them. They follow from family and flags, so that a
-//! new command needs nothing of its own.
+//! Assigns commands to Redis ACL categories. The categories are derived from a command's family and
+//! flags, so a new command need not declare them.
 
 use super::subcommand::{self, Subcommand};
 use super::{Family, Flags, Spec};
 
-/// Their names, without the `@`, in Redis' order, and then our own.
+/// The ACL category names without the `@`: first the Redis categories in Redis' order, then
+/// Quorate's own.
 pub const CATEGORIES: [&str; 22] = [
     "keyspace",
     "read",
@@ -30,19 +31,19 @@ pub const CATEGORIES: [&str; 22] = [
     "versioned",
 ];
 
-/// A set of categories.
+/// A set of ACL categories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Categories(u32);
 
 impl Categories {
-    /// The category with this name, in any case.
+    /// Looks up a category by name, ignoring case.
     pub fn named(name: &[u8]) -> Option<Self> {
         let is_it = |one: &&str| name.eq_ignore_ascii_case(one.as_bytes());
         CATEGORIES.iter().position(is_it).map(|at| Self(1 << at))
     }
 
-    /// The categories of a command. One that does nothing without a subcommand is only in `slow`;
-    /// its subcommands have their own.
+    /// Returns the categories of a command. A container command, which requires a subcommand, is
+    /// only in `slow`, and its subcommands have their own categories.
     pub fn of(spec: &Spec) -> Self {
         // Only `versioned`: an older rule such as `+@read` must not grant access to these keys.
         if spec.family == Family::Versioned {
@@ -59,12 +60,12 @@ impl Categories {
         Self::that_follow_from(row.flags).with_family_of(super::spec(row.container))
     }
 
-    /// True when a category is in both.
+    /// Returns true if the two sets have a category in common.
     pub fn overlap(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Their names, in Redis' order.
+    /// Returns the names of the categories in the set, in Redis' order.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         CATEGORIES
             .into_iter()

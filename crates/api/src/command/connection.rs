@@ -1,4 +1,4 @@
-//! Commands about the connection itself; the front-end executes them.
+//! Declares the connection commands, which the front-end executes itself.
 
 use super::{CommandId as Id, Family, Flags, Spec};
 

@@ -1,14 +1,16 @@
-//! What the work of a command depends on (`docs/decisions/0031`).
+//! Classifies commands by what determines their execution cost (`docs/decisions/0031`).
 
-/// What the work of a command depends on. Only commands with [`Cost::ByArguments`] are trusted to
-/// be short; all others run under a budget.
+/// The factor that determines a command's execution cost. Only commands with [`Cost::ByArguments`]
+/// are assumed to be short. All other commands run with a work budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Cost {
-    /// Its arguments limit its work and what it adds to the data, whatever its keys hold.
+    /// The size of the arguments bounds the command's work and the data that it adds, regardless of
+    /// the stored values.
     ByArguments,
-    /// It uses a few records for each argument, but may copy or grow them, however large they are.
+    /// The command accesses a few stored records per argument, but may copy or grow records of any
+    /// size.
     ByValues,
-    /// It may go through all elements of a collection, or all bytes of a string.
+    /// The command may scan all elements of a collection or all bytes of a string.
     ByElements,
 }

@@ -1,4 +1,4 @@
-//! Keys of any type, and databases.
+//! Declares the commands that operate on keys of any type or on whole databases.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

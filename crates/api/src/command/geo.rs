@@ -1,4 +1,4 @@
-//! Places on the earth: members of sorted sets.
+//! Declares the geospatial commands, which store coordinates in sorted sets.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

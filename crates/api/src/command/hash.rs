@@ -1,4 +1,4 @@
-//! Hashes.
+//! Declares the hash commands.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! HyperLogLogs, which estimate the number of distinct elements.
+//! Declares the HyperLogLog commands, which estimate the number of distinct elements.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,6 +1,6 @@
-//! The numbers that identify commands in the log. They are never changed or reused.
+//! Assigns the numeric IDs that identify commands in the log. An ID is never changed or reused.
 
-/// A command's number in the log.
+/// The numeric ID that identifies a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum CommandId {

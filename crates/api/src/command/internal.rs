@@ -1,4 +1,5 @@
-//! What Quorate's own front-ends need beyond Redis' commands; no client can send these over RESP.
+//! Declares the internal commands that Quorate needs in addition to the Redis commands. Clients
+//! cannot send internal commands over RESP.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! Lists.
+//! Declares the list commands.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

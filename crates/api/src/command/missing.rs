@@ -1,7 +1,7 @@
-//! Commands of Redis that Quorate does not have, and the advice that their callers get with
-//! `unknown command`.
+//! Lists the Redis commands that Quorate does not support, with the advice that is added to their
+//! `unknown command` errors.
 
-/// A reason, and the commands that it is about.
+/// The unsupported Redis commands, as pairs of an explanation and the commands to which it applies.
 pub const MISSING: &[(&str, &[&str])] = &[
     ("use DUMP and RESTORE to copy a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
     ("nodes replicate through Raft; `quorate export` writes an RDB file", &["PSYNC"]),
@@ -46,7 +46,8 @@ pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Why the command `container` has no subcommand `name`, if Redis has it.
+/// Returns the explanation if `name` is a Redis subcommand of `container` that Quorate does not
+/// support.
 pub fn why_not_in(container: &str, name: &[u8]) -> Option<&'static str> {
     let is_it = |one: &&str| {
         one.split_once(' ')
@@ -55,7 +56,7 @@ pub fn why_not_in(container: &str, name: &[u8]) -> Option<&'static str> {
     MISSING_SUBCOMMANDS.iter().find(|(_, names)| names.iter().any(is_it)).map(|(why, _)| *why)
 }
 
-/// Why there is no command `name`, if Redis has it.
+/// Returns the explanation if `name` is a Redis command that Quorate does not support.
 pub fn why(name: &[u8]) -> Option<&'static str> {
     let is_it = |one: &&str| name.eq_ignore_ascii_case(one.as_bytes());
     MISSING.iter().find(|(_, names)| names.iter().any(is_it)).map(|(why, _)| *why)

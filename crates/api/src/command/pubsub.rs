@@ -1,4 +1,4 @@
-//! Messages between clients. The front-end executes these commands, because nothing is stored.
+//! Declares the pub/sub commands. The front-end executes them itself, because they store nothing.
 
 use super::{CommandId as Id, Family, Flags, Spec};
 

@@ -1,5 +1,5 @@
-//! Scripts and functions. The leader runs them to learn what they write, so the log never contains
-//! a command with the flag "tried".
+//! Declares the script and function commands. The leader runs a script and logs the resulting
+//! writes, so the log never contains a command with the `TRIED` flag.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! The server; executed by the front-end from the node's status.
+//! Declares the server commands, most of which the front-end answers from the node's status.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! Sets.
+//! Declares the set commands.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

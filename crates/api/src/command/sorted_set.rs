@@ -1,4 +1,4 @@
-//! Sorted sets.
+//! Declares the sorted set commands.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,16 +1,18 @@
-//! One row of the command table.
+//! Defines [`Spec`], the command table's description of one command, and locates the keys in a
+//! command's arguments.
 
 use super::{CommandId, Cost, Format};
 use crate::args::Args;
 use crate::reply::Reply;
 use crate::versioned::parse;
 
-/// Where a command belongs in the documentation and in `COMMAND LIST FILTERBY ACLCAT`.
+/// The group under which a command is listed in the documentation and by
+/// `COMMAND LIST FILTERBY ACLCAT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     /// Strings.
     String,
-    /// Strings as rows of bits.
+    /// Bit operations on strings.
     Bitmap,
     /// HyperLogLogs.
     Hyperloglog,
@@ -22,78 +24,84 @@ pub enum Family {
     Set,
     /// Sorted sets.
     SortedSet,
-    /// Places on the earth, in sorted sets.
+    /// Geospatial commands, which use sorted sets.
     Geo,
     /// Streams.
     Stream,
-    /// Keys of any type.
+    /// Commands on keys of any type.
     Generic,
-    /// The versioned keys, which are in no database.
+    /// Commands on the etcd-compatible versioned keys, which are separate from the Redis databases.
     Versioned,
-    /// Scripts.
+    /// Lua scripts and functions.
     Scripting,
-    /// MULTI and its kin.
+    /// MULTI, EXEC and related commands.
     Transaction,
-    /// Messages between clients.
+    /// Pub/sub commands.
     PubSub,
-    /// About the connection.
+    /// Connection management commands.
     Connection,
-    /// About the server.
+    /// Server management commands.
     Server,
-    /// Used by Quorate's own front-ends; no client can send it over RESP.
+    /// Commands that Quorate uses internally. Clients cannot send them over RESP.
     Internal,
 }
 
-/// Properties of a command, as a set.
+/// A bit set of command properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags(u64);
 
 impl Flags {
-    /// Nothing special.
+    /// The empty set of flags.
     pub const NONE: Self = Self(0);
-    /// Goes through the log.
+    /// The command is a write, which is replicated through the Raft log.
     pub const WRITE: Self = Self(1);
-    /// Goes behind the read barrier.
+    /// The command is a read, which executes after the read barrier.
     pub const READ: Self = Self(1 << 1);
-    /// May grow the data: refused beyond the memory limit.
+    /// The command may add data, and is refused above the memory limit.
     pub const DENYOOM: Self = Self(1 << 2);
-    /// Constant or logarithmic time.
+    /// The command runs in constant or logarithmic time.
     pub const FAST: Self = Self(1 << 3);
-    /// For administrators.
+    /// The command is administrative.
     pub const ADMIN: Self = Self(1 << 4);
-    /// Not inside MULTI.
+    /// The command is not allowed inside MULTI.
     pub const NO_MULTI: Self = Self(1 << 5);
-    /// Allowed before AUTH.
+    /// The command is allowed before authentication.
     pub const NO_AUTH: Self = Self(1 << 6);
-    /// In Redis' category of dangerous commands: may take long, or hits everybody's data.
+    /// The command is in the `@dangerous` ACL category, because it may be slow or affects the data
+    /// of all users.
     pub const DANGEROUS: Self = Self(1 << 7);
-    /// Never sent by clients.
+    /// The command is internal, and clients cannot send it.
     pub const INTERNAL: Self = Self(1 << 8);
-    /// Uses random numbers, which are seeded so that all replicas give the same answer.
+    /// The command uses random numbers, which are seeded so that all replicas compute the same
+    /// result.
     pub const RANDOM: Self = Self(1 << 9);
-    /// Acts on the connection at once, also inside MULTI's queueing (EXEC, DISCARD, RESET, QUIT
-    /// ...).
+    /// The command executes immediately inside MULTI instead of being queued, like EXEC, DISCARD,
+    /// RESET and QUIT.
     pub const NO_QUEUE: Self = Self(1 << 10);
-    /// Needs no data. COMMAND reports this as Redis' flags `loading` and `stale`.
+    /// The command needs no stored data. COMMAND reports this as the Redis flags `loading` and
+    /// `stale`.
     pub const ANYTIME: Self = Self(1 << 11);
-    /// Not from scripts.
+    /// Scripts cannot call the command.
     pub const NO_SCRIPT: Self = Self(1 << 12);
-    /// Allowed while a script runs too long.
+    /// The command is allowed while a long-running script keeps the node busy.
     pub const ALLOW_BUSY: Self = Self(1 << 13);
-    /// Left out of the slow log, which lists the commands that it executes instead.
+    /// COMMAND reports the Redis flag `skip_slowlog`. The flag has no other effect.
     pub const SKIP_SLOWLOG: Self = Self(1 << 14);
-    /// In the category of administrators' commands without being flagged as one (ROLE).
+    /// The command is in the `@admin` ACL category although it does not have the `ADMIN` flag. Used
+    /// for ROLE.
     pub const ADMIN_CATEGORY: Self = Self(1 << 15);
-    /// The front-end executes it through other commands, so the node never sees it. It is flagged
-    /// as a read or a write for clients, but [`Spec::is_read`] and [`Spec::is_write`] return false.
+    /// The front-end translates the command into other commands, so the node never receives it.
+    /// Clients see the command flagged as a read or a write, but [`Spec::is_read`] and
+    /// [`Spec::is_write`] return false.
     pub const TRANSLATED: Self = Self(1 << 16);
-    /// A write that never removes a key, so the key's tombstone need not be read ahead for it.
+    /// The write never removes a key, so the key's tombstone does not need to be prefetched.
     pub const KEEPS_KEYS: Self = Self(1 << 17);
-    /// A write that answers with what is stored, whatever its size.
+    /// The write's reply contains stored values, which can be of any size.
     pub const RETURNS_VALUES: Self = Self(1 << 18);
-    /// A map in its reply is a list of pairs: flat in RESP2 as any map, a list of lists in RESP3.
+    /// A map reply is sent as an array of two-element arrays in RESP3. In RESP2 it is a flat array,
+    /// like any map.
     pub const PAIRS: Self = Self(1 << 19);
-    /// A list of pairs in its reply is sent as a map in RESP3: the reverse of `PAIRS`.
+    /// A reply that is an array of pairs is sent as a map in RESP3. This is the reverse of `PAIRS`.
     pub const NAMED: Self = Self(1 << 20);
 
     /// Its row states [`Cost::ByArguments`].
@@ -103,24 +111,26 @@ impl Flags {
     /// Its row states a cost and a format: see [`Spec::data`].
     pub(super) const STATED: Self = Self(1 << 23);
 
-    /// About messages between clients.
+    /// The command belongs to pub/sub.
     pub const PUBSUB: Self = Self(1 << 24);
-    /// Runs a script. The leader logs the script's writes in place of the command.
+    /// The command runs a script. The leader logs the script's writes instead of the command.
     pub const TRIED: Self = Self(1 << 25);
 
-    /// Its cost is [`Cost::ByElements`].
+    /// The command may scan a whole value: its cost is [`Cost::ByElements`].
     pub const WALKS: Self = Self(1 << 26);
-    /// If it finds nothing, it may block until the timeout that its client has given.
+    /// If no data is available, the command may block until the timeout specified by the client.
     pub const BLOCKING: Self = Self(1 << 27);
-    /// Reads keys whose names it derives from the data (SORT with BY or GET). As with a script, the
-    /// leader runs it to find out what it writes.
+    /// The command reads keys whose names it derives from stored data (SORT with BY or GET). As
+    /// with a script, the leader runs the command to determine its writes.
     pub const SEEKS: Self = Self(1 << 28);
-    /// Stores what it reads from other keys, so its arguments don't tell how much the data grows.
+    /// The command stores data read from other keys, so its arguments do not bound the amount of
+    /// data that it adds.
     pub const COPIES: Self = Self(1 << 29);
-    /// Moves values to other keys or databases, so what was known of a key's size no longer holds.
+    /// The command moves values to other keys or databases, which invalidates earlier estimates of
+    /// a key's size.
     pub const RENAMES: Self = Self(1 << 30);
-    /// May grow the data, but workers need it to take jobs from a queue. So a full store allows it
-    /// as long as the reserve lasts.
+    /// The command may add data, but queue consumers need it to take jobs. A full store therefore
+    /// allows the command until the reserved space is exhausted.
     pub const DRAINS: Self = Self(1 << 31);
 
     /// True when any flag of `other` is in `self`.
@@ -128,7 +138,7 @@ impl Flags {
         self.0 & other.0 != 0
     }
 
-    /// Both sets together.
+    /// Returns the union of the two sets.
     pub const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
@@ -146,16 +156,17 @@ impl std::ops::BitOr for Flags {
 /// arguments after a keyword (`behind`), or after STORE (`stored`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// Position of the first key; 0: no keys.
+    /// The argument index of the first key, or 0 if no key has a fixed position.
     pub first: i32,
     /// Position of the last key. A negative one counts from the end: -1 is the last argument.
     pub last: i32,
     /// Distance between keys.
     pub step: i32,
-    /// Position of the number of keys which follow it (`numkeys`); 0: there is none. With a `step`
-    /// of 2, each has a value behind it.
+    /// The index of the `numkeys` argument, which is followed by the keys, or 0 if there is no such
+    /// argument. If `step` is 2, a value follows each key.
     pub counted: usize,
-    /// The word in front of the keys, and the position from which on to look for it.
+    /// The keyword that precedes the keys, such as STREAMS, and the argument index at which the
+    /// search for the keyword starts.
     pub behind: Option<(&'static str, usize)>,
     /// The first position at which the option STORE, whose argument is also a key, may appear; 0 if
     /// the command has no such option.
@@ -163,62 +174,66 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// No keys.
+    /// The key specification of a command without keys.
     pub const NONE: Self = Self { first: 0, last: 0, step: 0, counted: 0, behind: None, stored: 0 };
 }
 
-/// A row of the command table.
+/// The description of one command in the command table.
 #[derive(Debug)]
 pub struct Spec {
-    /// Its number in the log.
+    /// The numeric ID that identifies a command in the Raft log.
     pub id: CommandId,
-    /// Its name in upper case.
+    /// The command's name in upper case.
     pub name: &'static str,
-    /// The number of arguments, name included; negative: at least that many.
+    /// The number of arguments, including the command name. A negative value -N means at least N.
     pub arity: i32,
-    /// Its properties.
+    /// The command's properties.
     pub flags: Flags,
-    /// Its keys.
+    /// Specifies which arguments are keys.
     pub keys: Keys,
-    /// What it does with its keys, in the words of Redis' key specifications (`RW access update`).
-    /// There is one item for each key in turn, and the last one applies to all further keys.
+    /// How the command accesses its keys, as Redis key specification flags such as
+    /// `RW access update`. Each item describes one key, and the last item applies to all remaining
+    /// keys.
     pub uses: &'static [&'static str],
-    /// Its family.
+    /// The group under which a command is listed in the documentation and by
+    /// `COMMAND LIST FILTERBY ACLCAT`.
     pub family: Family,
-    /// The ACL categories that replace the one of its family.
+    /// Space-separated ACL categories that override the category derived from the command's family.
     pub category: Option<&'static str>,
-    /// What routing clients and proxies may rely on, in Redis' words.
+    /// The Redis command tips, which tell cluster clients and proxies how to route the command.
     pub tips: &'static [&'static str],
-    /// The Redis version that introduced it (ours where Redis has no such command).
+    /// The Redis version that introduced the command, or the Quorate version if Redis has no such
+    /// command.
     pub since: &'static str,
-    /// Its cost.
+    /// The time complexity, as shown in the documentation.
     pub complexity: &'static str,
-    /// What it does, one sentence.
+    /// A short description for COMMAND DOCS.
     pub summary: &'static str,
-    /// Its arguments, in Redis' notation.
+    /// The argument syntax, in the notation of the Redis manual.
     pub syntax: &'static str,
-    /// Its subcommands' names, in upper case, where it has any.
+    /// The names of the command's subcommands in upper case, if it has any.
     pub subcommands: &'static [&'static str],
-    /// The first cluster format whose log may hold the command. Members of an older version stop at
-    /// a command that they don't know.
+    /// The first cluster format version whose log may contain the command. A member running an
+    /// older version stops if it encounters an unknown command.
     pub format: u64,
 }
 
-/// True when `count` arguments (name included) are what `arity` asks for (negative: at least that
-/// many).
+/// Returns true if `count` arguments, including the command name, satisfy `arity`. A negative arity
+/// -N means at least N.
 pub fn arity_fits(arity: i32, count: usize) -> bool {
     let Ok(count) = i32::try_from(count) else { return false };
     if arity >= 0 { count == arity } else { count >= -arity }
 }
 
 impl Spec {
-    /// True for a write that an idle cluster sends itself.
+    /// Returns true for a housekeeping write, which the cluster generates even when clients are
+    /// idle.
     pub fn is_upkeep(&self) -> bool {
         use CommandId::{BackupRecord, MemoryLimit, VkvCompact, VkvForget, VkvTick};
         matches!(self.id, BackupRecord | MemoryLimit | VkvCompact | VkvForget | VkvTick)
     }
 
-    /// A row without flags, keys and texts.
+    /// Creates a command description without flags, keys or documentation.
     pub const fn new(id: CommandId, name: &'static str, arity: i32, family: Family) -> Self {
         Self {
             id,
@@ -257,7 +272,7 @@ impl Spec {
         }
     }
 
-    /// What its work depends on.
+    /// Returns the factor that determines the command's execution cost.
     #[inline]
     pub const fn cost(&self) -> Cost {
         if self.flags.has(Flags::BY_ARGUMENTS) {
@@ -275,8 +290,8 @@ impl Spec {
         self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
     }
 
-    /// Like `needs_free_space`, but for these arguments: a full store renews a lease, but does not
-    /// grant one.
+    /// Like `needs_free_space`, but also considers the arguments. For example, a full store renews
+    /// a lease but refuses to grant one.
     pub fn needs_free_space_for(&'static self, args: Args<'_>) -> bool {
         self.needs_free_space()
             && (self.family != Family::Versioned || self.asked_for(args).needs_free_space())
@@ -290,23 +305,23 @@ impl Spec {
             && (self.id != CommandId::Xgroup || args.get(1).is_some_and(creates))
     }
 
-    /// With these flags.
+    /// Adds `flags` to the command.
     pub const fn flags(mut self, flags: Flags) -> Self {
         self.flags = self.flags.with(flags);
         self
     }
 
-    /// A read.
+    /// Marks the command as a read.
     pub const fn read(self) -> Self {
         self.flags(Flags::READ)
     }
 
-    /// A write.
+    /// Marks the command as a write.
     pub const fn write(self) -> Self {
         self.flags(Flags::WRITE)
     }
 
-    /// A write that may grow the data.
+    /// Marks the command as a write that may add data.
     pub const fn grow(self) -> Self {
         self.flags(Flags::WRITE).flags(Flags::DENYOOM)
     }
@@ -326,7 +341,7 @@ impl Spec {
         self.flags(Flags::PAIRS)
     }
 
-    /// Marks a command that goes through the elements of its keys.
+    /// Marks a command that may scan all elements of a value.
     pub const fn walks(self) -> Self {
         self.flags(Flags::WALKS)
     }
@@ -361,23 +376,23 @@ impl Spec {
         self.flags(Flags::TRIED)
     }
 
-    /// Executed by the front-end, through other commands.
+    /// Marks a command that the front-end translates into other commands.
     pub const fn translated(self) -> Self {
         self.flags(Flags::TRANSLATED)
     }
 
-    /// Fast.
+    /// Marks a command that runs in constant or logarithmic time.
     pub const fn fast(self) -> Self {
         self.flags(Flags::FAST)
     }
 
-    /// With keys at `first`, ..., `last`.
+    /// Declares that every `step`th argument from `first` to `last` is a key.
     pub const fn keys(mut self, first: i32, last: i32, step: i32) -> Self {
         self.keys = Keys { first, last, step, ..self.keys };
         self
     }
 
-    /// Argument `at` gives the number of keys that follow it.
+    /// Declares that argument `at` is the number of keys that follow it.
     pub const fn counted_keys(mut self, at: usize) -> Self {
         self.keys.counted = at;
         self
@@ -388,13 +403,14 @@ impl Spec {
         self.keys(0, 0, 2).counted_keys(at)
     }
 
-    /// The keys are the first half of the arguments after `word`, which is at `from` or later.
+    /// Declares that the keys are the first half of the arguments after the keyword `word`, which
+    /// is at index `from` or later.
     pub const fn keys_behind(mut self, word: &'static str, from: usize) -> Self {
         self.keys.behind = Some((word, from));
         self
     }
 
-    /// With another key behind the word STORE, which stands at `from` or later.
+    /// Declares an additional key after the STORE keyword, which is at index `from` or later.
     pub const fn stored_key(mut self, from: usize) -> Self {
         self.keys.stored = from;
         self
@@ -417,19 +433,19 @@ impl Spec {
         self
     }
 
-    /// In another ACL category than its family's.
+    /// Overrides the ACL category derived from the command's family.
     pub const fn category(mut self, category: &'static str) -> Self {
         self.category = Some(category);
         self
     }
 
-    /// With these tips.
+    /// Sets the command tips for cluster clients and proxies.
     pub const fn tips(mut self, tips: &'static [&'static str]) -> Self {
         self.tips = tips;
         self
     }
 
-    /// With its documentation.
+    /// Sets the command's documentation.
     pub const fn doc(
         mut self,
         since: &'static str,
@@ -444,23 +460,23 @@ impl Spec {
         self
     }
 
-    /// With subcommands.
+    /// Sets the names of the command's subcommands.
     pub const fn sub(mut self, subcommands: &'static [&'static str]) -> Self {
         self.subcommands = subcommands;
         self
     }
 
-    /// True when `count` arguments (name included) are a possible number.
+    /// Returns true if the command accepts `count` arguments, including its name.
     pub fn arity_fits(&self, count: usize) -> bool {
         arity_fits(self.arity, count)
     }
 
-    /// Goes through the log.
+    /// Returns true if the node executes the command as a write, through the Raft log.
     pub const fn is_write(&self) -> bool {
         self.flags.has(Flags::WRITE) && !self.flags.has(Flags::TRANSLATED)
     }
 
-    /// Goes behind the read barrier.
+    /// Returns true if the node executes the command as a read, after the read barrier.
     pub const fn is_read(&self) -> bool {
         self.flags.has(Flags::READ) && !self.flags.has(Flags::TRANSLATED)
     }
@@ -477,7 +493,7 @@ impl Spec {
             }
     }
 
-    /// Its reply as RESP3 has it.
+    /// Converts the command's reply to its RESP3 shape.
     #[must_use]
     pub fn resp3(&self, reply: Reply) -> Reply {
         match reply {
@@ -496,9 +512,9 @@ impl Spec {
         }
     }
 
-    /// The row that fits these arguments. SORT and the GEORADIUS commands without STORE, and a
-    /// BITFIELD that only gets, become their read-only variants. A SET that compares digests has
-    /// its own row, because its cost differs.
+    /// Returns the variant of this command that `args` select. SORT and the GEORADIUS commands
+    /// without STORE, and BITFIELD with only GET operations, map to their read-only variants. A SET
+    /// that compares digests has its own variant, because its cost differs.
     pub fn asked_for(&'static self, args: Args<'_>) -> &'static Self {
         let asked = match self.id {
             CommandId::Sort => CommandId::SortRo,
@@ -537,8 +553,8 @@ impl Spec {
         found
     }
 
-    /// Narrows `uses`, which are those of the command or its subcommand, to what it does with these
-    /// `args`.
+    /// Narrows `uses`, the key access flags of the command or its subcommand, to the access that
+    /// these `args` require.
     pub fn uses_in(
         &self,
         uses: &'static [&'static str],

@@ -1,4 +1,4 @@
-//! Streams.
+//! Declares the stream commands.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,4 +1,4 @@
-//! Strings.
+//! Declares the string commands.
 
 use super::{CommandId as Id, Cost, Family, Format, Spec};
 

@@ -1,27 +1,29 @@
-//! The table of subcommands: their arity, their rights, and their texts for COMMAND DOCS.
+//! Declares all subcommands, with their arity, flags and COMMAND DOCS texts.
 
 use super::{CommandId as Id, Flags, Keys, Spec};
 
-/// A subcommand.
+/// The description of one subcommand, such as CLIENT ID.
 #[derive(Debug)]
 pub struct Subcommand {
-    /// The command that it belongs to.
+    /// The parent command, such as CLIENT.
     pub container: Id,
-    /// Its name in upper case.
+    /// The subcommand's name in upper case.
     pub name: &'static str,
-    /// As [`Spec::arity`], the container's name included.
+    /// The number of arguments, including the names of the parent command and the subcommand. See
+    /// [`Spec::arity`].
     pub arity: i32,
-    /// The version of Redis that first had it.
+    /// The Redis version that introduced the subcommand, or the Quorate version if Redis has no
+    /// such subcommand.
     pub since: &'static str,
-    /// What it does, one sentence.
+    /// A short description for COMMAND DOCS.
     pub summary: &'static str,
-    /// Its arguments, in Redis' notation.
+    /// The argument syntax, in the notation of the Redis manual.
     pub syntax: &'static str,
-    /// Its properties.
+    /// The subcommand's properties.
     pub flags: Flags,
-    /// Its keys.
+    /// Specifies which arguments are keys.
     pub keys: Keys,
-    /// What it does with them: see [`Spec::uses`].
+    /// How the subcommand accesses its keys. See [`Spec::uses`].
     pub uses: &'static [&'static str],
     /// The hints for clients that `COMMAND` shows.
     pub tips: &'static [&'static str],
@@ -204,13 +206,13 @@ pub fn of(container: Id) -> impl Iterator<Item = &'static Subcommand> {
     SUBCOMMANDS.iter().filter(move |row| row.container == container)
 }
 
-/// True for a command that does nothing without a subcommand. The rows of its subcommands describe
-/// it.
+/// Returns true for a container command, which requires a subcommand and is described by the rows
+/// of its subcommands.
 pub fn is_container(spec: &Spec) -> bool {
     spec.arity == -2 && of(spec.id).next().is_some()
 }
 
-/// The row of the subcommand `name` of `container`.
+/// Looks up the subcommand `name` of `container`, ignoring case.
 pub fn find(container: Id, name: &[u8]) -> Option<&'static Subcommand> {
     of(container).find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))
 }

@@ -1,4 +1,4 @@
-//! Transactions.
+//! Declares MULTI, EXEC and the other transaction commands.
 
 use super::{CommandId as Id, Family, Flags, Spec};
 

@@ -1,4 +1,5 @@
-//! The commands on versioned keys. Their keys are in no database, so the rows name none.
+//! Declares the `VKV.*` commands. Versioned keys are separate from the Redis databases, so these
+//! commands declare no key positions.
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 use crate::Args;

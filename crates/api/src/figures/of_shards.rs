@@ -1,4 +1,5 @@
-//! The samples with the label `shard`. No histogram has it: that would be 29 series for each shard.
+//! Produces the shard layout metrics and the samples with a `shard` label. Histograms never have
+//! this label, because each histogram would add 29 series per shard.
 
 use super::{Figures, Kind, Value};
 use crate::counters::COUNTERS;
@@ -92,8 +93,8 @@ fn layout(figures: &mut Figures, status: &Status) {
 }
 
 impl Figures {
-    /// The writes that this node has applied in the shards that it leads in `now`, and has in
-    /// `before`, too; `None` without shards.
+    /// Sums the write counters in `self` over the shards that this node leads in `now` and already
+    /// had a replica of in `before`. Returns `None` in an unsharded cluster.
     pub fn led_writes(&self, before: &Self, now: &Self) -> Option<u64> {
         let writes = |figures| Self::of_shards(figures, "shard_writes_total");
         let leads = Self::of_shards(now, "role").filter(|(_, role, _)| *role == "leader");

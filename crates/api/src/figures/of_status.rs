@@ -1,4 +1,4 @@
-//! The figures that are in a node's status.
+//! Converts a node's status into metrics.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::counters::Category;
 use crate::status::{Role, Status};
 
 impl Figures {
-    /// The figures in the `status` of a node of this `version`.
+    /// Creates the metrics for a node with the given `status` and software `version`.
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);

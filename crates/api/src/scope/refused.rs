@@ -1,4 +1,4 @@
-//! Without shards: which requests would be refused with them.
+//! Detects requests to an unsharded cluster that would be refused after sharding.
 
 use super::{Need, Rule, Scope, is_divided, is_of_import, rule};
 use crate::command::{self, Keys};
@@ -8,22 +8,24 @@ use crate::{Args, CommandId as Id, Spec, Watch};
 const NAMES_MAX: usize = 8;
 const NAME_CHARS_MAX: usize = 64;
 
-/// The requests that shards would have refused.
+/// Statistics about requests that a sharded cluster would have refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CrossSlot {
-    /// How many there were. Beyond a few hundred of one kind, it is an estimate.
+    /// The number of cross-slot requests. Above a few hundred requests of one kind, the count is an
+    /// estimate.
     pub count: u64,
-    /// The time of the last one, in Unix milliseconds.
+    /// The time of the last cross-slot request, in Unix milliseconds.
     pub last_ms: u64,
-    /// A few recent kinds: a command, `MULTI`, `script` and a SHA1, or `function` and a name.
+    /// A few recent kinds of cross-slot requests. Each is a command name, `MULTI`, `script` with a
+    /// SHA1, or `function` with a name.
     pub names: Vec<String>,
 }
 
 impl CrossSlot {
-    /// The command by whose name transactions go.
+    /// The command under whose name cross-slot transactions are reported.
     pub const TRANSACTION: Id = Id::Multi;
 
-    /// The name by which programs know the command `id`.
+    /// Returns the client-visible name of the command `id`.
     pub fn name_of(id: Id) -> &'static str {
         if id == Id::Revisions { "WATCH" } else { command::spec(id).name }
     }
@@ -39,7 +41,7 @@ impl CrossSlot {
     }
 }
 
-/// False for a command that [`refuses`] lets pass with any arguments.
+/// Returns false if [`refuses`] is false for this command regardless of its arguments.
 #[inline]
 pub fn may_refuse(spec: &Spec) -> bool {
     match spec.keys {
@@ -55,14 +57,15 @@ fn is_of_clients(spec: &Spec) -> bool {
     !matches!(rule(spec), None | Some(Rule::Refused(_)))
 }
 
-/// True if shards would refuse this command outside of a transaction.
+/// Returns true if a sharded cluster would refuse this command outside a transaction.
 pub fn refuses(db: u8, spec: &Spec, args: Args<'_>) -> bool {
     let is_refused = || matches!(Need::of(db, spec, args), Ok(Need::SeveralSlots) | Err(_));
     !is_divided(spec.id) && is_of_clients(spec) && is_refused()
 }
 
-/// True if they would refuse these commands as one transaction. An import makes other blocks for a
-/// cluster with shards.
+/// Returns true if a sharded cluster would refuse these commands as one transaction. The
+/// transactions of an import are exempt, because an import groups its commands differently for a
+/// sharded cluster.
 #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
 pub fn refuses_together<'a>(
     mut calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,

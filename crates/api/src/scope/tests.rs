@@ -1,4 +1,4 @@
-//! The rules for each command, and for commands that come together.
+//! Tests the scope rules for single commands and for transactions.
 
 use super::*;
 use crate::command::{self, Flags};

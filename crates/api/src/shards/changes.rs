@@ -1,4 +1,4 @@
-//! The splits and moves of a cluster in words, the same for every tool that shows them.
+//! Formats the progress of splits and replica moves, so that all tools show the same text.
 
 use super::{ShardId, ShardStatus};
 use crate::Status;
@@ -6,7 +6,8 @@ use crate::placement::Move;
 use crate::status::MemberStatus;
 
 impl Status {
-    /// A sentence for each change of the shards that is under way, and one for those that wait.
+    /// Returns one sentence for each layout change in progress, and one sentence that counts the
+    /// queued moves.
     pub fn changes(&self) -> Vec<String> {
         let Some(layout) = &self.layout else { return Vec::new() };
         let (mut all, count) = (Vec::new(), self.shards.len());
@@ -29,7 +30,7 @@ impl Status {
         all
     }
 
-    /// A sentence for each cause that keeps a split or a move from going on.
+    /// Returns one sentence for each problem that is blocking a split or a replica move.
     pub fn obstacles(&self) -> Vec<String> {
         let Some(layout) = &self.layout else { return Vec::new() };
         let of_plan = || self.hindrance(layout.split.as_ref()?.parent, &[]);
@@ -44,7 +45,7 @@ impl Status {
         all
     }
 
-    /// The moves that the shards are to follow now.
+    /// Returns the replica moves in progress, excluding queued moves.
     pub fn begun_moves(&self) -> impl Iterator<Item = &Move> {
         self.layout.iter().flat_map(|layout| &layout.moves).filter(|it| it.has_begun())
     }
@@ -63,7 +64,8 @@ impl Status {
 }
 
 impl ShardStatus {
-    /// Its leader, if that can be reached. A learner never forgets one that has gone.
+    /// Returns the shard's leader if it is reachable. The check is necessary because a learner
+    /// keeps reporting a failed leader.
     pub fn leader(&self) -> Option<&MemberStatus> {
         let known = &self.known;
         known.members.iter().find(|it| known.leader != 0 && it.node == known.leader && it.alive)

@@ -1,4 +1,4 @@
-//! The order and the limits of invalidations that wait.
+//! Tests the ordering and size limits of the invalidation queue.
 
 use super::*;
 

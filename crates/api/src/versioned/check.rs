@@ -1,5 +1,5 @@
-//! Checks of requests that don't depend on the state. The rules and their order are etcd's, so that
-//! a request with two mistakes gets the same refusal as from etcd.
+//! Validates requests on versioned keys without reading stored data. The checks run in the same
+//! order as in etcd, so that a request with two mistakes gets the same error as from etcd.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -1,4 +1,5 @@
-//! What locks and elections need of a front-end, and how they repeat their requests.
+//! Defines the client interface that a front-end provides to locks and elections, and retries their
+//! requests.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -17,12 +18,12 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Access to a node on behalf of one user.
 ///
-/// Must: check that user's rights for each call and each watcher.
+/// Must: check that user's permissions for each call and each watcher.
 pub trait Client: Clone + 'static {
-    /// What [`Client::watch`] gives.
+    /// The type of watcher that [`Client::watch`] returns.
     type Watcher: Notices;
 
-    /// Executes a command once. A missing right is a NOPERM reply.
+    /// Executes a command without retrying. A missing permission produces a NOPERM reply.
     fn call(&self, call: OwnedCall) -> impl Future<Output = Answer>;
     /// Creates one watcher.
     fn watch(&self, request: WatchRequest) -> impl Future<Output = Result<Self::Watcher, Failure>>;
@@ -34,9 +35,9 @@ pub trait Client: Clone + 'static {
     fn random(&self) -> u64;
 }
 
-/// The notices of one watcher.
+/// A source of notifications from one watcher.
 pub trait Notices {
-    /// The next notice.
+    /// Polls for the watcher's next notification.
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
 }
 
@@ -52,7 +53,7 @@ impl Notices for Box<dyn WatchStream> {
     }
 }
 
-/// Why a request has no response.
+/// The reason why a request on versioned keys failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The node could not answer.
@@ -63,7 +64,7 @@ pub enum Failure {
     Refused(#[from] Refusal),
 }
 
-/// The result of the future that ends first; that of `a` if both have.
+/// Returns the result of whichever future completes first, preferring `a` if both are ready.
 pub async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
     let (mut a, mut b) = (pin!(a), pin!(b));
     poll_fn(|cx| match a.as_mut().poll(cx) {

@@ -1,4 +1,4 @@
-//! Elections, by etcd's recipe (`docs/decisions/0048`).
+//! Implements leader elections for applications with etcd's algorithm (`docs/decisions/0048`).
 //!
 //! An election is a lock whose key has a value: [`lock::acquire`] campaigns, [`lock::release`]
 //! resigns, and [`lock::holder`] reads the leader.
@@ -16,7 +16,8 @@ use super::{
 };
 use crate::Error;
 
-/// Gives the leader's key another value. It succeeds if the key is still the one with `token`.
+/// Builds a transaction that updates the election leader's value. The transaction succeeds only if
+/// the create revision of `key` still equals `token`.
 pub fn proclaim(key: &Bytes, token: i64, value: Bytes) -> Txn {
     let put = Put { ignore_lease: true, ..Put::new(key.clone(), value) };
     Txn { compare: vec![lock::is_held(key, token)], success: vec![Op::Put(put)], ..Txn::default() }
@@ -25,13 +26,13 @@ pub fn proclaim(key: &Bytes, token: i64, value: Bytes) -> Txn {
 /// The leader of an election at a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// The revision.
+    /// The revision at which the leader was observed.
     pub revision: i64,
     /// The leader's key; `None` if there is no candidate.
     pub leader: Option<KeyValue>,
 }
 
-/// Follows an election.
+/// Reports the leadership changes of an election.
 pub struct Observer<C: Client> {
     client: C,
     name: Bytes,
@@ -55,12 +56,12 @@ impl<C: Client> Observer<C> {
         Self { client, name, last: None, watcher: None, events: VecDeque::new() }
     }
 
-    /// Returns the current leader at first, then each change of the leader or of its value. Only
-    /// changes that were compacted before they were looked at are skipped. Dropping the future
-    /// loses nothing.
+    /// Returns the current leader on the first call. Later calls wait for the next change of the
+    /// leader or its value. A change is skipped only if it was compacted before the observer read
+    /// it. Dropping the future loses no change.
     ///
     /// # Errors
-    /// The node can't tell who leads. A later call starts again with the current leader.
+    /// The node cannot determine the leader. A later call starts again with the current leader.
     pub async fn next(&mut self) -> Result<Observed, Failure> {
         loop {
             let seen = match self.step().await {

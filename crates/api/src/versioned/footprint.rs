@@ -1,33 +1,33 @@
-//! The keys that a command reads and writes, in both branches of a transaction. They are needed to
-//! check rights, and to read ahead.
+//! Determines the versioned keys that a command may read or write, including both branches of a
+//! transaction. Permission checks and prefetching use the result.
 
 use bytes::Bytes;
 
 use super::{KeyRange, Op, Txn, parse};
 use crate::{Args, CommandId};
 
-/// Keys that a command names.
+/// A key range that a command accesses, and the type of access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsedRange {
-    /// The keys.
+    /// The accessed keys.
     pub range: KeyRange,
-    /// The reply tells what they hold.
+    /// True if the reply reveals information about the keys' contents.
     pub reads: bool,
-    /// They may be changed.
+    /// True if the command may modify the keys.
     pub writes: bool,
 }
 
-/// What the arguments of a command name. It is empty if they make no sense, because such a command
-/// only answers with an error.
+/// The keys and leases that a command's arguments refer to. The footprint is empty if the arguments
+/// are malformed, because such a command only returns an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// Keys and ranges.
+    /// The keys and ranges that the command accesses.
     pub ranges: Vec<UsedRange>,
-    /// The leases of its puts.
+    /// The IDs of the leases to which the command's puts attach keys.
     pub leases: Vec<i64>,
-    /// The keys whose values its puts keep.
+    /// The keys of the puts that keep the existing value (`ignore_value`).
     pub kept_values: Vec<Bytes>,
-    /// A range is read at a given revision.
+    /// True if the command reads a range at an explicit revision.
     pub has_history: bool,
 }
 

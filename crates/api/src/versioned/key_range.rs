@@ -1,14 +1,15 @@
-//! One key or a range of keys, by etcd's rules for `key` and `range_end`.
+//! Represents a single key or a key range with etcd's `key` and `range_end` conventions.
 
 use bytes::Bytes;
 
 /// One key or a range of keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyRange {
-    /// The first key. No key is empty, so a zero byte is the lowest one.
+    /// The first key of the range. Keys cannot be empty, so a single zero byte is the lowest
+    /// possible key.
     pub key: Bytes,
-    /// Empty: only `key`. A zero byte: all keys from `key` on. Otherwise the first key after the
-    /// range.
+    /// The exclusive end of the range. An empty value selects only `key`, and a single zero byte
+    /// selects all keys from `key` onwards.
     pub range_end: Bytes,
 }
 
@@ -41,17 +42,17 @@ impl KeyRange {
         Self { key, range_end: ZERO }
     }
 
-    /// True if it names one key and no range.
+    /// Returns true if this value selects a single key instead of a range.
     pub fn is_single(&self) -> bool {
         self.range_end.is_empty()
     }
 
-    /// True if no key can be in it.
+    /// Returns true if the range cannot contain any key.
     pub fn is_empty(&self) -> bool {
         !self.contains(&self.key)
     }
 
-    /// The first key after it, or `None` if it has no end.
+    /// Returns the exclusive end of the range, or `None` if the range is unbounded.
     pub fn end(&self) -> Option<Bytes> {
         match &*self.range_end {
             b"" => Some([&*self.key, b"\0"].concat().into()),
@@ -60,7 +61,7 @@ impl KeyRange {
         }
     }
 
-    /// True if `key` is in it.
+    /// Returns true if the range contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         match &*self.range_end {
             b"" => self.key == key,
@@ -69,7 +70,7 @@ impl KeyRange {
         }
     }
 
-    /// True if only keys that begin with `prefix` can be in it.
+    /// Returns true if every possible key in the range starts with `prefix`.
     pub fn is_within(&self, prefix: &[u8]) -> bool {
         let outer = Self::prefix(Bytes::copy_from_slice(prefix));
         self.key.starts_with(prefix)

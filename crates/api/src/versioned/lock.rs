@@ -1,8 +1,9 @@
-//! Locks, by etcd's recipe (`docs/decisions/0048`).
+//! Implements distributed locks with etcd's algorithm (`docs/decisions/0048`).
 //!
-//! Each contender writes the key `name/lease` with its lease. The key with the lowest create
-//! revision holds the lock, and each other one waits for the deletion of the key before it. So
-//! these locks exclude those of `etcdctl lock` and of etcd's client libraries.
+//! Each contender writes the key `name/lease` and attaches it to its lease. The contender whose key
+//! has the lowest create revision holds the lock, and every other contender waits until the
+//! preceding key is deleted. These locks therefore interoperate with `etcdctl lock` and etcd's
+//! client libraries.
 
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
@@ -29,12 +30,12 @@ const WITHDRAW_ATTEMPTS: u32 = 60;
 pub struct Claim {
     /// The name of the lock.
     pub name: Bytes,
-    /// The lease whose end also ends the claim. A second claim with the same lease takes over the
-    /// first one's place in the queue, so a client can ask again on any node.
+    /// The lease whose expiry or revocation cancels the claim. A second claim with the same lease
+    /// takes over the first claim's position in the queue, so a client can retry on any node.
     pub lease: i64,
-    /// The value of the key.
+    /// The value to store in the contender's key.
     pub value: Bytes,
-    /// How long to wait for other holders; `None`: without end.
+    /// How long to wait for the lock, or `None` to wait indefinitely.
     pub wait: Option<Duration>,
 }
 
@@ -49,14 +50,15 @@ pub struct Held {
     pub revision: i64,
 }
 
-/// How a claim has ended.
+/// The result of an attempt to acquire a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It holds the lock.
+    /// The lock was acquired.
     Held(Held),
     /// The wait timed out while another contender was still ahead in the queue.
     TimedOut,
-    /// Its key was deleted while it waited: the lease has ended, or somebody has removed the key.
+    /// The contender's key was deleted during the wait, either explicitly or because its lease
+    /// ended.
     Lost,
 }
 
@@ -71,7 +73,8 @@ pub fn key(name: &[u8], lease: i64) -> Bytes {
     [name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
 }
 
-/// Reads the key that holds the lock `name`. The count is that of all contenders.
+/// Builds a request that reads the key of the holder of the lock `name`. The response's `count` is
+/// the number of contenders.
 pub fn holder(name: &[u8]) -> RangeRequest {
     RangeRequest {
         limit: 1,
@@ -81,18 +84,19 @@ pub fn holder(name: &[u8]) -> RangeRequest {
     }
 }
 
-/// The condition that `key` is still the one that was given `token`.
+/// Builds the condition that the create revision of `key` still equals the fencing `token`.
 pub fn is_held(key: &Bytes, token: i64) -> Compare {
     equals(key, CompareTarget::Create(token))
 }
 
-/// Releases a lock. It succeeds if the lock was still held, and never deletes a later claim.
+/// Builds a transaction that releases a lock. The transaction succeeds if the lock is still held,
+/// and never deletes the key of a later claim.
 pub fn release(key: &Bytes, token: i64) -> Txn {
     Txn { compare: vec![is_held(key, token)], success: vec![delete(key)], failure: Vec::new() }
 }
 
-/// Asks for a lock, in a task of its own. If the [`Waiter`] is dropped before it has given its
-/// result, or the result is not [`Outcome::Held`], that task deletes the key.
+/// Spawns a task that acquires a lock. The task deletes the contender's key if the [`Waiter`] is
+/// dropped before completing, or if the result is not [`Outcome::Held`].
 pub fn acquire<C: Client>(client: &C, claim: Claim) -> Waiter {
     let (sender, receiver) = oneshot::channel();
     client.spawn(Box::pin(contend(client.clone(), claim, sender)));
@@ -102,7 +106,7 @@ pub fn acquire<C: Client>(client: &C, claim: Claim) -> Waiter {
 /// The result, and where to confirm that it has arrived.
 type Delivery = (Result<Outcome, Failure>, oneshot::Sender<()>);
 
-/// The future of [`acquire`], for any thread.
+/// The future returned by [`acquire`]. It can be awaited on any thread.
 #[derive(Debug)]
 #[must_use = "dropping it gives the claim up"]
 pub struct Waiter(oneshot::Receiver<Delivery>);

@@ -1,5 +1,5 @@
-//! From the words of a `VKV.*` command to its request. Each function takes all arguments, the
-//! command's name first.
+//! Parses the arguments of `VKV.*` commands into requests. Each function takes all arguments,
+//! starting with the command name.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::{Args, CommandId, ErrorCode, ReplyError};
 /// A parsed request, or why the arguments are refused.
 pub type Parsed<T> = Result<T, Refusal>;
 
-/// The keys to which a command on a lease is confined. It is refused if the lease has any other
-/// key.
+/// An optional restriction of a lease command to the user's permitted keys. The command is refused
+/// if any other key is attached to the lease.
 pub type Within = Option<OwnKeys>;
 
-/// The keys of a user.
+/// The key ranges and patterns that a user is permitted to access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnKeys {
     /// The ranges, one for each RANGE option.
@@ -30,55 +30,56 @@ pub struct OwnKeys {
     pub patterns: Vec<Bytes>,
 }
 
-/// From this cluster format on, VKV.LEASE takes RANGE, and KEEPALIVE can be confined.
+/// The first cluster format version in which VKV.LEASE accepts RANGE, and KEEPALIVE can be
+/// restricted to a user's keys.
 pub const RANGES_FORMAT: u64 = 4;
 
-/// What VKV.LEASE is asked to do.
+/// A parsed VKV.LEASE subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lease {
-    /// GRANT.
+    /// Creates a lease (GRANT).
     Grant(LeaseGrant),
-    /// REVOKE.
+    /// Deletes a lease and its keys (REVOKE).
     Revoke(LeaseRevoke, Within),
-    /// KEEPALIVE.
+    /// Renews a lease (KEEPALIVE).
     KeepAlive(LeaseKeepAlive, Within),
-    /// TTL.
+    /// Returns a lease's remaining time (TTL).
     TimeToLive(LeaseTimeToLive, Within),
-    /// LIST.
+    /// Lists all leases (LIST).
     List,
 }
 
-/// VKV.RANGE.
+/// Parses a VKV.RANGE command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
     let request = Words::new(args).whole(Words::range)?;
     request.range.check().map(|()| request)
 }
 
-/// VKV.PUT.
+/// Parses a VKV.PUT command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn put(args: Args<'_>) -> Parsed<Put> {
     let put = Words::new(args).whole(Words::put)?;
     put.check().map(|()| put)
 }
 
-/// VKV.DEL.
+/// Parses a VKV.DEL command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
     let delete = Words::new(args).whole(Words::delete)?;
     delete.range.check().map(|()| delete)
 }
 
-/// VKV.TXN.
+/// Parses a VKV.TXN command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn txn(args: Args<'_>) -> Parsed<Txn> {
     let txn = Words::new(args).whole(|words| words.txn(1))?;
     txn.check().map(|()| txn)
@@ -101,27 +102,28 @@ pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
     Ok(Txn { success: vec![op], ..Txn::default() })
 }
 
-/// VKV.COMPACT.
+/// Parses a VKV.COMPACT command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn compact(args: Args<'_>) -> Parsed<Compact> {
     Words::new(args).whole(|words| Ok(Compact { revision: words.number()? }))
 }
 
-/// VKV.LEASE.
+/// Parses a VKV.LEASE command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn lease(args: Args<'_>) -> Parsed<Lease> {
     lease_in_format(args, true)
 }
 
-/// VKV.LEASE in an entry. Before [`RANGES_FORMAT`], `has_ranges` must be false, so that this member
-/// refuses the newer options with the same error as older members.
+/// Parses a VKV.LEASE command from a log entry. In formats before [`RANGES_FORMAT`], `has_ranges`
+/// must be false, so that this member refuses the newer options with the same error as older
+/// members.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
     Words::new(args).whole(|words| {
         Ok(if words.takes("GRANT") {
@@ -146,10 +148,10 @@ pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
     })
 }
 
-/// VKV.CHANGES.
+/// Parses a VKV.CHANGES command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn changes(args: Args<'_>) -> Parsed<Changes> {
     Words::new(args).whole(|words| {
         let mut changes = Changes { range: words.keys()?, ..Changes::default() };
@@ -169,10 +171,10 @@ pub fn changes(args: Args<'_>) -> Parsed<Changes> {
     })
 }
 
-/// VKV.IMPORT.
+/// Parses a VKV.IMPORT command.
 ///
 /// # Errors
-/// The words are not of this command, or the request is refused in any state.
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn import(args: Args<'_>) -> Parsed<Import> {
     Words::new(args).whole(|words| {
         if words.takes("ABORT") {

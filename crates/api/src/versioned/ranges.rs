@@ -1,10 +1,10 @@
-//! A set of keys that is made of ranges.
+//! Represents a set of versioned keys as a union of ranges.
 
 use bytes::Bytes;
 
 use super::KeyRange;
 
-/// The union of some ranges. Those that overlap or touch become one.
+/// A union of key ranges. Overlapping and adjacent ranges are merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranges(Vec<Span>);
 
@@ -33,12 +33,12 @@ impl Ranges {
         self.0.get(at).filter(|(_, end)| end.as_ref().is_none_or(|end| *key < **end))
     }
 
-    /// True if `key` is in it.
+    /// Returns true if the set contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.span_of(key).is_some()
     }
 
-    /// True if all of `range` is in it. An empty range counts as its first key.
+    /// Returns true if the set contains all of `range`. An empty range is treated as its start key.
     pub fn covers(&self, range: &KeyRange) -> bool {
         self.span_of(&range.key).is_some_and(|(_, limit)| match limit {
             Some(limit) if !range.is_single() => range.end().is_some_and(|end| end <= *limit),
@@ -46,7 +46,7 @@ impl Ranges {
         })
     }
 
-    /// Its ranges, in the order of their keys.
+    /// Iterates over the merged ranges in key order.
     pub fn iter(&self) -> impl Iterator<Item = KeyRange> {
         self.0.iter().map(|(key, end)| KeyRange {
             key: key.clone(),

@@ -1,4 +1,5 @@
-//! Why a request was refused. Nothing was changed then.
+//! Defines the errors with which requests on versioned keys are refused. A refused request has no
+//! effect.
 
 use std::fmt;
 
@@ -7,22 +8,23 @@ use crate::limits::{
 };
 use crate::{ErrorCode, Reply, ReplyError};
 
-/// Why a request was refused. Its text begins with etcd's words, where etcd has the same refusal.
+/// Why a request on versioned keys was rejected. If etcd has the same error, the message starts
+/// with etcd's wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// A key is empty.
     EmptyKey,
     /// A key is longer than [`KEY_BYTES_MAX`].
     KeyTooLarge,
-    /// A put that keeps the value or the lease has found no key.
+    /// A put specifies `ignore_value` or `ignore_lease`, but the key does not exist.
     KeyNotFound,
-    /// A put is to keep the old value, but gives a new one.
+    /// A put specifies both `ignore_value` and a value.
     ValueProvided,
-    /// A put is to keep the old lease, but gives a new one.
+    /// A put specifies both `ignore_lease` and a lease.
     LeaseProvided,
     /// A transaction has too many conditions or operations, or is nested too deeply.
     TooManyOps,
-    /// A transaction may write a key twice.
+    /// The transaction could write the same key twice, which is not allowed.
     DuplicateKey,
     /// The revision is no longer in the history.
     Compacted {
@@ -31,7 +33,7 @@ pub enum Refusal {
     },
     /// The revision does not exist yet.
     FutureRevision,
-    /// The lease does not exist, or has ended.
+    /// The lease does not exist, has expired or was revoked.
     LeaseNotFound,
     /// A lease with this id exists.
     LeaseExists,
@@ -39,22 +41,23 @@ pub enum Refusal {
     LeaseTtlTooLarge,
     /// An import needs an empty key space.
     NotEmpty,
-    /// An import is under way.
+    /// An import is in progress.
     Importing,
-    /// The import to which this step belongs is not under way.
+    /// The request belongs to an import that is not in progress.
     NotImporting,
-    /// The memory or the disk is full; with the node's text.
+    /// The memory or the disk is full. Contains the node's error message.
     NoSpace(String),
-    /// The user may not do this; with the node's text.
+    /// The user does not have the required permission. Contains the node's error message.
     PermissionDenied(String),
     /// Any other error reply.
     Other(ReplyError),
-    /// The reply is not one of this request.
+    /// The reply does not have the shape that this request expects.
     UnexpectedReply,
 }
 
-/// The error for a write that adds data while an operator has raised etcd's alarm NOSPACE. It is no
-/// OOM error, because a leader would take that for a lack of memory.
+/// The error message for a write that adds data while an operator has raised etcd's NOSPACE alarm.
+/// The error does not use the OOM code, because a leader would interpret that code as insufficient
+/// memory.
 pub const ALARM_RAISED: &str =
     "an operator has raised the alarm NOSPACE; `etcdctl alarm disarm` ends it";
 

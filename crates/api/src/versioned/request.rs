@@ -1,4 +1,4 @@
-//! The requests, with the fields and names that etcd gives them.
+//! Defines the requests on versioned keys, using etcd's field names.
 
 use std::time::Duration;
 
@@ -9,16 +9,17 @@ use super::{KeyRange, KeyValue};
 /// The direction in which a range is sorted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// Ascending. As in etcd, a limit is then applied before sorting, unless there is a filter.
+    /// No explicit order, which sorts ascending. As in etcd, the limit is then applied before
+    /// sorting, unless the request has a filter.
     #[default]
     None,
-    /// The lowest first.
+    /// Ascending order.
     Ascend,
-    /// The highest first.
+    /// Descending order.
     Descend,
 }
 
-/// What a range is sorted by. Ties stay in ascending order of their keys.
+/// The field by which range results are sorted. Ties stay in ascending key order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
     /// The key.
@@ -34,14 +35,14 @@ pub enum SortTarget {
     Value,
 }
 
-/// VKV.RANGE: reads keys. A number that is 0 is not set.
+/// Reads a range of keys (VKV.RANGE). In the numeric fields, 0 means "not set".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeRequest {
-    /// Which keys.
+    /// The keys to read.
     pub range: KeyRange,
-    /// The most keys to return.
+    /// The maximum number of keys to return.
     pub limit: i64,
-    /// The revision at which to read, instead of the present.
+    /// The revision at which to read, or 0 for the latest revision.
     pub revision: i64,
     /// Ascending or descending.
     pub sort_order: SortOrder,
@@ -62,7 +63,7 @@ pub struct RangeRequest {
 }
 
 impl RangeRequest {
-    /// All present keys of `range`.
+    /// Creates a request that reads all keys in `range` at the latest revision.
     pub fn new(range: KeyRange) -> Self {
         Self { range, ..Self::default() }
     }
@@ -73,11 +74,11 @@ impl RangeRequest {
 pub struct Put {
     /// The key; not empty.
     pub key: Bytes,
-    /// Its value.
+    /// The value to store.
     pub value: Bytes,
-    /// The lease with which the key ends, or 0.
+    /// The ID of the lease to attach the key to, or 0 for no lease.
     pub lease: i64,
-    /// Returns what the key held before.
+    /// Whether the response includes the previous key-value pair.
     pub prev_kv: bool,
     /// Keeps the value of the key, which must exist.
     pub ignore_value: bool,
@@ -95,13 +96,13 @@ impl Put {
 /// VKV.DEL: deletes keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRange {
-    /// Which keys.
+    /// The keys to delete.
     pub range: KeyRange,
     /// Returns the deleted keys.
     pub prev_kv: bool,
 }
 
-/// How a key's field relates to the given one.
+/// The comparison operator of a condition. The key's field is the left operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompareOp {
     /// `=`.
@@ -114,7 +115,8 @@ pub enum CompareOp {
     NotEqual,
 }
 
-/// The field to compare, and what with. The numbers of an absent key are 0.
+/// The field of a key to compare, and the value to compare it with. All numeric fields of a missing
+/// key are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The version.
@@ -132,7 +134,7 @@ pub enum CompareTarget {
 /// A condition that must hold for each key of a range. A range without keys is like an absent key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
-    /// Which keys.
+    /// The keys that the condition applies to.
     pub range: KeyRange,
     /// The field of the key that is compared, with the value that it is compared to.
     pub target: CompareTarget,
@@ -158,9 +160,9 @@ pub enum Op {
 pub struct Txn {
     /// The conditions.
     pub compare: Vec<Compare>,
-    /// What is done if all of them hold.
+    /// The operations to execute if all conditions hold.
     pub success: Vec<Op>,
-    /// What is done otherwise.
+    /// The operations to execute if any condition fails.
     pub failure: Vec<Op>,
 }
 
@@ -177,42 +179,43 @@ impl Txn {
     }
 }
 
-/// VKV.COMPACT: gives up the history before a revision.
+/// Discards the history before a revision (VKV.COMPACT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compact {
     /// The oldest revision that can still be read and watched.
     pub revision: i64,
 }
 
-/// VKV.LEASE GRANT.
+/// Creates a lease (VKV.LEASE GRANT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseGrant {
-    /// Seconds. Fewer than [`crate::limits::LEASE_SECONDS_MIN`] are raised to that.
+    /// The TTL in seconds. A value below [`crate::limits::LEASE_SECONDS_MIN`] is raised to that
+    /// minimum.
     pub ttl: i64,
-    /// Its id; with 0, the cluster chooses one.
+    /// The ID of the new lease, or 0 to let the cluster choose an ID.
     pub id: i64,
 }
 
 /// VKV.LEASE REVOKE: ends a lease, and deletes its keys in one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRevoke {
-    /// The lease.
+    /// The lease ID.
     pub id: i64,
 }
 
-/// VKV.LEASE KEEPALIVE: gives a lease its whole TTL again.
+/// Renews a lease for its full TTL (VKV.LEASE KEEPALIVE).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseKeepAlive {
-    /// The lease.
+    /// The lease ID.
     pub id: i64,
 }
 
-/// VKV.LEASE TTL: how long a lease has left.
+/// Returns the remaining TTL of a lease (VKV.LEASE TTL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimeToLive {
-    /// The lease.
+    /// The lease ID.
     pub id: i64,
-    /// Also returns its keys.
+    /// Whether the response includes the keys attached to the lease.
     pub keys: bool,
 }
 
@@ -220,56 +223,58 @@ pub struct LeaseTimeToLive {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseList;
 
-/// VKV.CHANGES: the events of a range from a revision on, in whole revisions. One call looks at a
-/// bounded part of the history.
+/// Reads the changes to a key range, starting at a revision (VKV.CHANGES). One call scans a bounded
+/// part of the history and returns only complete revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Which keys.
+    /// The keys whose changes are returned.
     pub range: KeyRange,
-    /// The first revision; with 0, the next one.
+    /// The first revision to return, or 0 for the revision after the current one.
     pub start_revision: i64,
-    /// No further revision is begun after this many events; 0: only the node's own limit.
+    /// The number of events after which the response ends at the next revision boundary. With 0,
+    /// only the node's own limit applies.
     pub limit: i64,
-    /// Also returns what each key held before.
+    /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
-    /// How long to wait if nothing has changed; zero: without end.
+    /// How long to block if there are no changes. A zero duration blocks indefinitely.
     pub block: Option<Duration>,
 }
 
-/// A lease of another cluster.
+/// A lease that is imported from another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImportedLease {
-    /// Its id.
+    /// The lease ID.
     pub id: i64,
-    /// The seconds that it was granted. They begin anew when the import ends.
+    /// The lease's granted TTL in seconds. The TTL restarts when the import completes.
     pub ttl: i64,
 }
 
 /// A step of an [`Import`]. Each may be sent again if its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportStep {
-    /// Starts the import, and discards what an unfinished one has written. The key space must have
-    /// no keys or leases, and a revision below the import's.
+    /// Starts the import and discards the data of any unfinished import. The key space must have no
+    /// keys or leases, and its revision must be below the import's revision.
     Begin,
-    /// Adds a piece.
+    /// Adds a batch of leases and keys.
     Add {
-        /// Leases. They must come before their keys, or in the same piece.
+        /// The leases to add. A lease must be added before its keys or in the same batch.
         leases: Vec<ImportedLease>,
         /// Keys, with their revisions, versions and leases.
         kvs: Vec<KeyValue>,
     },
-    /// Sets the counter to the import's revision. Watches can start at the next one.
+    /// Completes the import and sets the key space's revision to the import's revision. Watches can
+    /// start at the following revision.
     End,
     /// Discards the unfinished import, whatever its revision.
     Abort,
 }
 
-/// VKV.IMPORT: takes the keys of another cluster with their revisions. From its beginning to its
-/// end, all other requests are refused.
+/// Imports the keys of another cluster, preserving their revisions (VKV.IMPORT). All other requests
+/// on versioned keys are refused during the import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Import {
     /// The revision at which the other cluster is read; the same in all steps.
     pub revision: i64,
-    /// What to do.
+    /// The import step to execute.
     pub step: ImportStep,
 }

@@ -1,12 +1,13 @@
-//! The responses, and the replies that carry them: a map of named fields, in a fixed order.
+//! Defines the responses to requests on versioned keys. Each response is encoded as a map reply
+//! with named fields in a fixed order.
 
 use bytes::Bytes;
 
 use crate::Reply;
 
-/// A response that travels as a [`Reply`].
+/// A response that can be converted to and from a [`Reply`].
 pub trait Response: Sized {
-    /// Its reply.
+    /// Encodes the response as a reply.
     fn into_reply(self) -> Reply;
     /// Parses a reply into the response; `None` for a reply of another shape.
     fn from_reply(reply: Reply) -> Option<Self>;
@@ -17,35 +18,35 @@ pub trait Response: Sized {
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The key's value.
     pub value: Bytes,
-    /// The revision that created it.
+    /// The revision at which the key was created.
     pub create_revision: i64,
-    /// The revision that last changed it.
+    /// The revision at which the key was last modified.
     pub mod_revision: i64,
-    /// How often it was written since it was created.
+    /// The number of writes to the key since it was created.
     pub version: i64,
-    /// Its lease, or 0.
+    /// The ID of the key's lease, or 0 if the key has no lease.
     pub lease: i64,
 }
 
 /// What happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// It was created or changed.
+    /// The key was created or modified.
     Put,
-    /// It was deleted, or its lease ended.
+    /// The key was deleted, either explicitly or because its lease expired or was revoked.
     Delete,
 }
 
 /// A change of a key. In a reply it is a list of these fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What happened.
+    /// Whether the key was written or deleted.
     pub kind: EventKind,
     /// The key after a put. After a deletion, only `key` and `mod_revision` are set.
     pub kv: KeyValue,
-    /// The key before this revision, if it existed and was asked for.
+    /// The previous key-value pair, if the key existed and the request set `prev_kv`.
     pub prev_kv: Option<KeyValue>,
 }
 
@@ -96,11 +97,11 @@ response! {
 response! {
     /// The response to a [`RangeRequest`](super::RangeRequest).
     RangeResponse {
-        /// How many keys the range has, whatever the limit and the filters.
+        /// The total number of keys in the range, ignoring the limit and the filters.
         count: i64,
         /// True if the limit has left keys out.
         more: bool,
-        /// The keys.
+        /// The matching key-value pairs.
         kvs: Vec<KeyValue>,
     }
 }
@@ -108,7 +109,7 @@ response! {
 response! {
     /// The response to a [`Put`](super::Put).
     PutResponse {
-        /// The key before, if it existed and was asked for.
+        /// The previous key-value pair, if the key existed and the request set `prev_kv`.
         prev_kv: Option<KeyValue>,
     }
 }
@@ -128,7 +129,7 @@ response! {
     TxnResponse {
         /// True if all conditions held.
         succeeded: bool,
-        /// One for each operation of the branch that was taken.
+        /// One response for each operation of the branch that was executed.
         responses: Vec<OpResponse>,
     }
 }
@@ -136,7 +137,7 @@ response! {
 response! {
     /// The response to a grant or a keep-alive.
     LeaseResponse {
-        /// The lease.
+        /// The lease ID.
         id: i64,
         /// The lease's TTL in seconds; 0 if the lease to be kept alive does not exist.
         ttl: i64,
@@ -146,13 +147,13 @@ response! {
 response! {
     /// The response to a [`LeaseTimeToLive`](super::LeaseTimeToLive).
     LeaseTimeToLiveResponse {
-        /// The lease.
+        /// The lease ID.
         id: i64,
-        /// The whole seconds that it has left; -1 if it does not exist.
+        /// The remaining TTL in whole seconds, or -1 if the lease does not exist.
         ttl: i64,
-        /// The seconds that it was granted.
+        /// The TTL in seconds with which the lease was created.
         granted_ttl: i64,
-        /// Its keys, if they were asked for.
+        /// The keys attached to the lease, if the request set `keys`.
         keys: Vec<Bytes>,
     }
 }
@@ -160,7 +161,7 @@ response! {
 response! {
     /// The response to a [`LeaseList`](super::LeaseList).
     LeaseListResponse {
-        /// The ids.
+        /// The IDs of all leases.
         leases: Vec<i64>,
     }
 }
@@ -168,10 +169,10 @@ response! {
 response! {
     /// The response to [`Changes`](super::Changes).
     ChangesResponse {
-        /// The first revision that was not looked at: the start of the next request. If it is not
-        /// above `revision`, there is more history.
+        /// The first revision that was not scanned, at which the next request should start. More
+        /// history is available if this value is at most `revision`.
         next_revision: i64,
-        /// The events, in their order.
+        /// The events, oldest first.
         events: Vec<Event>,
     }
 }
@@ -179,13 +180,13 @@ response! {
 /// The response to an [`Op`](super::Op).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResponse {
-    /// To a read.
+    /// The response to a range read.
     Range(RangeResponse),
-    /// To a put.
+    /// The response to a put.
     Put(PutResponse),
-    /// To a deletion.
+    /// The response to a deletion.
     DeleteRange(DeleteRangeResponse),
-    /// To a nested transaction.
+    /// The response to a nested transaction.
     Txn(TxnResponse),
 }
 

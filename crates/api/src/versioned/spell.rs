@@ -1,4 +1,4 @@
-//! From a request to the words of its command. [`parse`](super::parse) is the reverse.
+//! Encodes requests as the arguments of `VKV.*` commands. [`parse`](super::parse) decodes them.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! Requests and responses survive their way through words and replies.
+//! Tests the validation of requests on versioned keys, and the round-trip encoding of requests and
+//! responses.
 
 use std::time::Duration;
 

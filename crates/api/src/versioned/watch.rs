@@ -1,10 +1,11 @@
-//! Watchers of versioned keys (`docs/decisions/0046`).
+//! Defines the interface for watching versioned keys (`docs/decisions/0046`).
 //!
-//! A watcher is a range and the next revision that it needs. Nothing is queued for it: events are
-//! looked up when its stream is polled, so a consumer that does not poll costs nothing.
+//! A watcher consists of a key range and the next revision to deliver. Events are not queued but
+//! looked up when the stream is polled, so a consumer that stops polling builds up no backlog in
+//! memory.
 //!
-//! A front-end checks the user's rights first: whoever may run `VKV.CHANGES` on a range may watch
-//! it.
+//! The front-end checks permissions first: a user may watch a range if the user may run
+//! `VKV.CHANGES` on that range.
 
 mod remote;
 
@@ -16,19 +17,19 @@ pub(crate) use self::remote::serve;
 use super::{Event, KeyRange};
 use crate::Error;
 
-/// The number of a watcher within its stream, as in etcd.
+/// The ID of a watcher within its stream, as in etcd.
 pub type WatchId = i64;
 
-/// What to watch.
+/// The key range and the options of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are etcd's independent switches")]
 pub struct WatchRequest {
-    /// The keys.
+    /// The keys to watch.
     pub range: KeyRange,
-    /// The first revision to send. With `None` the watcher gets no change that was acknowledged
-    /// before this request, and every change that is begun after [`Notice::Created`].
+    /// The first revision to deliver. With `None`, the watcher receives no write that was
+    /// acknowledged before this request, and every write that starts after [`Notice::Created`].
     pub start_revision: Option<i64>,
-    /// Events carry what they have replaced.
+    /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
     /// Leaves out puts.
     pub no_put: bool,
@@ -39,7 +40,7 @@ pub struct WatchRequest {
 }
 
 impl WatchRequest {
-    /// All changes of `range` from now on.
+    /// Creates a request that watches all future changes in `range`.
     pub fn new(range: KeyRange) -> Self {
         Self {
             range,
@@ -58,68 +59,70 @@ impl WatchRequest {
     }
 }
 
-/// What a stream has to say.
+/// A notification from a watch stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// The first notice of a watcher. These come in the order in which the watchers were created.
+    /// Confirms a new watcher, before any other notification for that watcher. Confirmations arrive
+    /// in creation order.
     Created {
-        /// The watcher.
+        /// The ID of the watcher.
         id: WatchId,
         /// The current revision. A watcher without a start revision begins after it.
         revision: i64,
     },
-    /// Changes in their order: at least one, and only whole revisions.
+    /// One or more changes, oldest first. The events of one revision are never split across
+    /// notifications.
     Events {
-        /// The watcher.
+        /// The ID of the watcher.
         id: WatchId,
         /// The watcher has now been sent everything up to this revision, and nothing beyond it.
         revision: i64,
         /// The events, which are shared with other watchers.
         events: Vec<Arc<Event>>,
     },
-    /// Everything up to `revision` has been sent, and nothing beyond it. `revision` is never below
-    /// the start revision of a watcher that the notice covers. A quiet watcher gets this notice
-    /// even without asking, a few times within the period for which history is kept.
+    /// Reports that all changes up to `revision` have been sent, and no later change. `revision` is
+    /// never below the start revision of a covered watcher. An idle watcher receives this
+    /// notification automatically a few times per history retention period.
     Progress {
-        /// The watcher. `None` is the answer to [`WatchStream::request_progress`], and covers all
-        /// watchers of the stream.
+        /// The ID of the watcher, or `None` in the response to [`WatchStream::request_progress`],
+        /// which covers all watchers of the stream.
         id: Option<WatchId>,
-        /// The revision.
+        /// The revision up to which all changes have been sent.
         revision: i64,
     },
     /// The watcher has ended, because the changes that it needs next were compacted.
     Compacted {
-        /// The watcher.
+        /// The ID of the watcher.
         id: WatchId,
         /// The oldest revision from which a watcher can start.
         compact_revision: i64,
     },
     /// The watcher has ended, because its next changes can't be read.
     Cancelled {
-        /// The watcher.
+        /// The ID of the watcher.
         id: WatchId,
-        /// Why.
+        /// Why the watcher was cancelled.
         reason: String,
     },
-    /// This node has had no leader for three seconds, or can't store what the leader sends, so
-    /// another node may know of later changes. The notice comes once per outage. The stream goes
-    /// on.
+    /// This node has had no leader for three seconds or cannot store the leader's entries, so
+    /// another node may have newer changes. Sent once per outage. The stream stays open.
     NoLeader,
-    /// The stream has ended: the node stops, or the user's rights have changed. Every later poll
-    /// says the same.
+    /// The stream has ended, because the node is stopping or the user's permissions have changed.
+    /// Every later poll returns the same notification.
     Ended(Error),
 }
 
 /// Why a watcher was not created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchRefusal {
-    /// The stream has a watcher with this number.
+    /// The stream already has a watcher with the requested ID.
     #[error("the stream already has a watcher with this ID")]
     DuplicateId,
     /// No key can be in the range.
     #[error("the range is empty: its end must be above its first key")]
     EmptyRange,
-    /// A key of the range is beyond [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX).
+    /// The start or end key of the range is longer than
+    /// [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX).
     #[error("a key of the range exceeds the maximum allowed size (64 KiB)")]
     KeyTooLong,
     /// The node has [`WATCHERS_MAX`](crate::limits::WATCHERS_MAX) watchers, or their ranges take
@@ -128,16 +131,17 @@ pub enum WatchRefusal {
     TooMany,
 }
 
-/// Any number of watchers with one consumer. Dropping it cancels them.
+/// A stream that delivers the notifications of many watchers to one consumer. Dropping the stream
+/// cancels its watchers.
 ///
-/// Must: give each watcher every change of its range once, in order, in whole revisions; hold no
-/// memory per watcher that grows while the stream is not polled.
+/// Must: deliver every change in a watcher's range exactly once, in order and in complete
+/// revisions; keep each watcher's memory from growing while the stream is not polled.
 pub trait WatchStream {
-    /// Adds a watcher under `id`, or else under the next free number, counted from 0. The stream
-    /// is woken when it has something to say.
+    /// Adds a watcher with the given `id`, or else with the next free ID, starting at 0. The task
+    /// that polls the stream is woken when a notification is ready.
     ///
     /// # Errors
-    /// No watcher was added.
+    /// The request is invalid or exceeds a limit. No watcher was added.
     fn create(
         &mut self,
         id: Option<WatchId>,
@@ -145,10 +149,11 @@ pub trait WatchStream {
     ) -> Result<WatchId, WatchRefusal>;
     /// Removes a watcher, which gets no further notices. Returns false if there is no such watcher.
     fn cancel(&mut self, id: WatchId) -> bool;
-    /// Asks for a [`Notice::Progress`] for at least this node's current revision. The notice comes
-    /// once all watchers have caught up to that revision. Requests that wait together get one
-    /// answer.
+    /// Requests a [`Notice::Progress`] for at least this node's current revision. The notification
+    /// is sent once all watchers have caught up to that revision. Concurrent requests share one
+    /// notification.
     fn request_progress(&mut self);
-    /// The next notice. Call it only when there is room to pass one on.
+    /// Polls for the next notification. Call this only when the consumer has capacity to accept
+    /// one.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
 }

@@ -1,4 +1,4 @@
-//! One watcher for a consumer on another thread.
+//! Forwards the notifications of one watcher to a consumer on another thread.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -9,10 +9,10 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Notice, WatchRefusal, WatchRequest, WatchStream};
 use crate::Error;
 
-/// A watcher that any thread may hold. Dropping it cancels it.
+/// A watcher that can be used from any thread. Dropping it cancels the watch.
 ///
-/// Its first notice is [`Notice::Created`], unless [`Notice::NoLeader`] or [`Notice::Ended`] comes
-/// before. After its last notice it says [`Notice::Ended`].
+/// The first notification is [`Notice::Created`], unless [`Notice::NoLeader`] or [`Notice::Ended`]
+/// precedes it. After the last notification, every poll returns [`Notice::Ended`].
 #[derive(Debug)]
 pub struct Watcher {
     /// The channel holds one notice, so a slow consumer's backlog stays in the history.
@@ -21,18 +21,19 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// The next notice.
+    /// Polls for the watcher's next notification.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
         let ended = || Notice::Ended(Error::Stopped { reason: "this watch has ended".into() });
         Poll::Ready(ready!(self.notices.poll_recv(cx)).unwrap_or_else(ended))
     }
 
-    /// The next notice. None is lost if the future is dropped.
+    /// Waits for the next notification. Dropping the future loses no notification.
     pub async fn next(&mut self) -> Notice {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Asks for an event that tells up to which revision all changes have been sent.
+    /// Requests a [`Notice::Progress`], which reports the revision up to which all changes have
+    /// been sent.
     pub fn request_progress(&self) {
         // A failure is harmless: either a request is waiting already, or the watch has ended, which
         // `next` reports.
