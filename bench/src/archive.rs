@@ -1,4 +1,5 @@
-//! `archive`: what `--archive-every` adds to the CPU of a write.
+//! Runs the `archive` benchmark, which measures how much CPU time `--archive-every` adds to a
+//! write.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The cases: a kind of work, the servers that do it, and the baseline for each of them.
+//! Defines the benchmark cases. A case specifies a workload, the servers that run it (the
+//! contenders), and the baseline that each contender is compared with.
 
 use std::fmt;
 

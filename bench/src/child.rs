@@ -1,4 +1,5 @@
-//! A server process that ends with its owner, and free ports for it.
+//! Starts server processes and finds free ports for them. A server is killed when its handle is
+//! dropped or the benchmark process dies.
 
 use std::fs::File;
 use std::net::TcpListener;

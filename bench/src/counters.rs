@@ -1,4 +1,5 @@
-//! Quorate's own counters: how many operations share a log entry or a read round.
+//! Reads Quorate's counters to compute batch sizes: how many operations share one log entry or one
+//! round of linearizable reads.
 
 use crate::case::Work;
 use crate::fleet::Fleet;

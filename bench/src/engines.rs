@@ -1,5 +1,7 @@
-//! Compares the memory engine and the disk engine: the cost of a command, the bytes written, the
-//! time of a restart, and whether a cold read or a snapshot delays other clients.
+//! Runs the `engines` benchmark, which compares the memory engine with the disk engine.
+//!
+//! It measures the cost per command, the bytes written, the restart time, and whether a read from
+//! disk or a snapshot delays other clients.
 //!
 //! `cargo run --release --manifest-path bench/Cargo.toml -- engines --keys 1000000`
 

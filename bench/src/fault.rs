@@ -1,4 +1,4 @@
-//! Why a benchmark could not be run, as a sentence for the user.
+//! Defines the error type that tells the user why a benchmark could not run.
 
 use std::fmt;
 

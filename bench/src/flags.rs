@@ -1,4 +1,4 @@
-//! The command line.
+//! Parses the command line of the main benchmark.
 
 use std::path::PathBuf;
 use std::str::FromStr;

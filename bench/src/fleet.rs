@@ -1,4 +1,5 @@
-//! The servers of one kind that belong together ("fleet"), and all fleets of a run.
+//! Starts and tracks the servers of a benchmark run. A *fleet* is one deployment under test, such
+//! as a three-node Quorate cluster or a Redis primary with its replicas.
 
 pub(crate) mod etcd;
 pub(crate) mod quorate;

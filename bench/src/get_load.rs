@@ -1,8 +1,9 @@
-//! Generates GETs with or without TLS: one thread that serves its connections in turn.
+//! Generates GET load, with or without TLS, from one thread that serves its connections
+//! round-robin.
 //!
-//! A node gathers as many reads as arrive during a round, so a slower client makes each read more
-//! expensive. OpenSSL slows redis-benchmark down by more than TLS costs the node; `rustls` costs
-//! this client what it costs the node.
+//! A node batches all reads that arrive during one read round, so a slower client increases the
+//! node's cost per read. That rules out redis-benchmark, which loses more time to OpenSSL than the
+//! node spends on TLS. This client uses `rustls`, so its TLS overhead equals the node's.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

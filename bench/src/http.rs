@@ -1,5 +1,5 @@
-//! An HTTP/1.1 connection for many requests. It supports only what the servers in this benchmark
-//! need.
+//! Implements a minimal HTTP/1.1 client with persistent connections. It supports only the features
+//! that the benchmarked servers require.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Generates HTTP load: one thread per connection, with one request at a time.
+//! Generates HTTP load. Each connection has its own thread and sends one request at a time.
 
 use std::io;
 use std::thread;

@@ -1,4 +1,5 @@
-//! `import`: how long `quorate import` takes for an RDB file, beside redis-server loading the same.
+//! Runs the `import` benchmark, which compares how long `quorate import` and redis-server take to
+//! load the same RDB file.
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

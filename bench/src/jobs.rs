@@ -1,4 +1,4 @@
-//! Runs `jobs/load.js`, a real job queue, and reads its times.
+//! Runs the BullMQ job queue workload in `jobs/load.js` and parses the timings that it prints.
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,5 @@
-//! Reads one field from a JSON document of a known form: the first one with the given name.
+//! Extracts a field from a JSON document whose structure is known. The first field with the
+//! requested name is used.
 
 /// The text in `"name":"text"`, without escapes.
 pub(crate) fn text<'a>(json: &'a str, name: &str) -> Option<&'a str> {

@@ -1,5 +1,5 @@
-//! The collections that commands change: many small ones, and some with a million elements. Their
-//! size should not slow down single commands.
+//! Fills the collections that the benchmarked commands modify. There are many small collections and
+//! a few with a million elements, to check that size does not slow down individual commands.
 
 use crate::case::Work;
 use crate::fault::Fault;

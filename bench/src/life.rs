@@ -1,5 +1,5 @@
-//! `life`: both engines under a steady mix of commands whose data stay level. It shows costs that
-//! grow with time, such as those of deleted records.
+//! Runs the `life` benchmark, which sends both engines a steady mix of commands that keeps the data
+//! size constant. It reveals costs that grow over time, such as the overhead of deleted records.
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

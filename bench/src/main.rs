@@ -1,4 +1,5 @@
-//! Compares Quorate with Redis, Valkey and etcd, in one run on one machine. See `bench/README.md`.
+//! Benchmarks Quorate against Redis, Valkey and etcd in a single run on one host. `bench/README.md`
+//! describes the method.
 
 mod archive;
 mod case;

@@ -1,4 +1,5 @@
-//! Bytes of resident memory per key and per element: one fresh node beside one fresh redis-server.
+//! Compares the resident memory per key and per collection element of a newly started Quorate node
+//! and a newly started redis-server.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

@@ -1,4 +1,4 @@
-//! The resources that processes have used, from `/proc`.
+//! Reads the CPU time and memory usage of processes from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! SET to two clusters of three that differ in one setting, in turns.
+//! Measures the cost of one setting by sending SET load alternately to two three-node clusters that
+//! differ only in that setting.
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

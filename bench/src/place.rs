@@ -1,4 +1,5 @@
-//! A directory on a disk for the data of one run. Without a disk, an fsync would cost nothing.
+//! Creates the temporary data directory of a benchmark run. The directory must be on a disk,
+//! because an fsync costs nothing on an in-memory file system.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Draws the keys of the load generators.
+//! Generates the pseudorandom numbers with which the load generators select keys.
 
 /// xorshift64*: the keys only have to differ.
 pub(crate) struct Random(u64);

@@ -1,4 +1,4 @@
-//! Runs redis-benchmark and reads its CSV.
+//! Runs redis-benchmark and parses its CSV output.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;

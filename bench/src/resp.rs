@@ -1,4 +1,4 @@
-//! Speaks the Redis protocol, and fills a server with keys before the measurements.
+//! Implements a minimal RESP client, and fills a server with keys before the measurements start.
 
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,4 +1,5 @@
-//! Runs the contenders of each case in turn, again and again, so that disturbances affect them all.
+//! Runs each benchmark case in several rounds that alternate between the compared servers, so that
+//! background noise on the host affects all of them.
 
 use std::thread;
 use std::time::Duration;

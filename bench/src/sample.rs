@@ -1,4 +1,4 @@
-//! The results of one run, and the summary of several.
+//! Holds the measurements of one run, and computes the median and spread of several runs.
 
 /// One run of one contender.
 #[derive(Debug, Clone, Copy)]

@@ -1,4 +1,5 @@
-//! `shards`: what each thread takes for a SET with 1 to 8 shards, against a cluster without.
+//! Runs the `shards` benchmark, which compares the CPU time per SET of each kind of thread in
+//! clusters with 1 to 8 shards and in an unsharded cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `stalls`: how long other clients wait while one client works on a very large collection.
+//! Runs the `stalls` benchmark, which measures how long other clients wait while one client
+//! operates on a very large collection.
 
 mod options;
 mod probe;

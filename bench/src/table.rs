@@ -1,4 +1,5 @@
-//! The table: one line per contender, in Markdown.
+//! Renders the benchmark results as a Markdown table, with one row for each server configuration in
+//! a case.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
-//! What Quorate is to reach: CPU of all three nodes per operation, against the baseline in the
-//! same run.
+//! Defines Quorate's performance targets and checks the results against them. A target limits the
+//! total CPU time per operation of all three nodes, relative to a baseline from the same run.
 
 use crate::case::{Ask, Contender, MORE_WORK, TYPE_WORK, Work};
 use crate::fleet::Kind;

@@ -1,4 +1,5 @@
-//! `threads`: what `--io-threads` takes off the leader's loop, and what it adds in total.
+//! Runs the `threads` benchmark, which measures how much CPU time `--io-threads` saves on the
+//! leader's event loop, and how much it adds across all threads.
 
 use crate::fault::Fault;
 use crate::pairs::{self, Case};

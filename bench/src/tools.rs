@@ -1,4 +1,4 @@
-//! The programs that a run needs. They are searched before anything starts.
+//! Locates or builds the programs that a benchmark run requires, before any server starts.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! `versioned`: three nodes beside three members of etcd, over etcd's gRPC API.
+//! Runs the `versioned` benchmark, which compares three Quorate nodes with three etcd members
+//! through etcd's gRPC API.
 
 mod grpc;
 mod load;

@@ -1,5 +1,5 @@
-//! The whole benchmark with hardly any load: it must start everything, measure everything and leave
-//! nothing behind.
+//! Runs the benchmarks with minimal load, to test that they start their servers, produce all
+//! measurements and clean up afterwards.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -1,4 +1,5 @@
-//! The commands of append-only files and of a replication stream, and manifests.
+//! Fuzzes the parsers for Redis' append-only files, their manifests and the commands of a
+//! replication stream.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

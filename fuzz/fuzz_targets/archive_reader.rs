@@ -1,5 +1,8 @@
-//! Files of the archive, with entries and a header of the fuzzer's choice, and overwritten at
-//! places of its choice: refused, or exactly what was written; never a panic.
+//! Fuzzes the reader of log archive files. The fuzzer chooses a file's header and entries, and then
+//! overwrites parts of the file.
+//!
+//! The reader must either reject the file or return exactly the data that was written, and must
+//! never panic.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,6 +1,7 @@
-//! Command arguments through `apply`, on all engines that there are: the same replies, digests and
-//! snapshots, also of what the disk engine has when it is opened again. Another engine is a line in
-//! [`engines`].
+//! Fuzzes command arguments by applying the same commands to every storage engine.
+//!
+//! All engines must produce the same replies, digests and snapshots, including the disk engine
+//! after it is reopened. To cover a new engine, add it to [`engines`].
 #![no_main]
 
 use std::ops::ControlFlow;

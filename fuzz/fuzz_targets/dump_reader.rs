@@ -1,5 +1,5 @@
-//! The payloads of RESTORE and FUNCTION RESTORE. An input is one without its checksum, which would
-//! keep all damage from the reader.
+//! Fuzzes the readers of RESTORE and FUNCTION RESTORE payloads. The target appends a valid checksum
+//! to each input, because corrupt inputs would otherwise be rejected before they are parsed.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,7 @@
-//! gRPC's framing and etcd's messages: the same messages come out however the bytes are cut, and
-//! what is read from protobuf or JSON is the same after it was written in either.
+//! Fuzzes gRPC framing and the codecs of etcd's messages.
+//!
+//! Framing must produce the same messages however the input is split. A message that is decoded
+//! from protobuf or JSON must survive a round trip through either format.
 #![no_main]
 
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! gRPC calls and other frames of HTTP/2 to a real node: it neither ends nor keeps the connection,
-//! and answers in whole frames.
+//! Fuzzes a node with gRPC calls and arbitrary HTTP/2 frames. The node must keep running, respond
+//! with well-formed frames, and close the connection after the client has finished.
 #![no_main]
 
 use arbitrary::Arbitrary;

@@ -1,4 +1,5 @@
-//! The decision between RESP, HTTP and peer: once made, more bytes must not change it.
+//! Fuzzes the detection of a connection's protocol (RESP, HTTP or peer) from its first bytes. Once
+//! a protocol is detected, additional bytes must not change the result.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

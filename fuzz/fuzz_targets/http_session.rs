@@ -1,5 +1,5 @@
-//! HTTP requests to a real node, on every route and in every dialect: each is answered, with a body
-//! that is what its Content-Type says, and never with the status of a fault of ours.
+//! Fuzzes a node with HTTP requests on all routes. Each response must be well-formed, must not have
+//! status 500, and must contain valid JSON if its Content-Type specifies JSON.
 #![no_main]
 
 use arbitrary::Arbitrary;

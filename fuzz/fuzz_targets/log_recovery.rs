@@ -1,6 +1,7 @@
-//! Log recovery: the files of a real log, overwritten at places of the fuzzer's choice, are opened,
-//! refused or understood; never a panic, never a loop, and never another content: what it has is
-//! what was written, from the first entry on without a hole.
+//! Fuzzes log recovery by overwriting parts of a real log's files and then opening the log.
+//!
+//! Recovery must either reject the log or return an unmodified prefix of the written entries,
+//! without gaps. It must never panic or hang.
 #![no_main]
 
 use std::fs;

@@ -1,4 +1,5 @@
-//! Frames, handshakes, Raft messages, snapshot pieces, links to shards: whatever a peer may send.
+//! Fuzzes the decoders for all data that a peer can send: frames, handshakes, Raft messages,
+//! snapshot pieces and the messages on connections to shards.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

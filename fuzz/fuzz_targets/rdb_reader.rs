@@ -1,5 +1,5 @@
-//! RDB files: refused, or read in pieces of a limited size. After an error that costs only one key,
-//! the reader has moved on.
+//! Fuzzes the RDB reader, which must either reject a file or return its values in pieces of limited
+//! size. After an error that affects only one key, the reader must have advanced in the file.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

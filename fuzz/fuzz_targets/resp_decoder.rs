@@ -1,5 +1,5 @@
-//! RESP requests: however the bytes are cut, the decoder finds the same commands, inside of the
-//! input.
+//! Fuzzes the RESP request decoder. It must produce the same commands however the input is split,
+//! and every argument span must lie within the input.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

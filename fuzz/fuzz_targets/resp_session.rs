@@ -1,5 +1,5 @@
-//! A RESP session with a real node: whatever a client says, each reply is one that a client can
-//! read, and how the bytes were cut makes no difference to how many there are.
+//! Fuzzes a node with arbitrary bytes on a RESP connection. Every reply must be valid RESP, and the
+//! number of replies must not depend on how the input is split.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

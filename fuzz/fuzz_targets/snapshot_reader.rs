@@ -1,5 +1,5 @@
-//! Snapshots, overwritten at places of the fuzzer's choice: refused, or exactly what was written;
-//! never a panic.
+//! Fuzzes the snapshot reader by overwriting parts of a valid snapshot. The reader must either
+//! reject the snapshot or return exactly the data that was written, and must never panic.
 #![no_main]
 
 use std::fs;

@@ -1,5 +1,4 @@
-//! Replies as a client must be able to read them: RESP2 and RESP3, without looking at what they
-//! say.
+//! Validates and counts RESP2 and RESP3 reply frames without interpreting their content.
 
 /// Where the frame at the start of `bytes` ends; `None` when it does not end. Panics on what is no
 /// frame.

@@ -1,5 +1,5 @@
-//! What fuzz targets share: an engine that is too simple to be wrong, a node on a simulated
-//! machine, and a reader of replies.
+//! Provides the code that the fuzz targets share: a simple reference engine, a node on a simulated
+//! host, a validator for RESP replies, and checks for RDB values.
 
 pub mod frame;
 pub mod model;

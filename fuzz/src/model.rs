@@ -1,4 +1,5 @@
-//! An engine that is a `BTreeMap`: what any other engine must agree with.
+//! Implements a reference storage engine on a `BTreeMap`. The real engines must produce the same
+//! results.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};

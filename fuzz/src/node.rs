@@ -1,5 +1,5 @@
-//! A real node, alone, on a simulated machine: it bootstraps its cluster, hears what a client says,
-//! and answers.
+//! Runs the real node code as a single-node cluster on a simulated host, sends it a client's bytes,
+//! and returns the response.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! What must hold for each value that is read from an RDB file or a payload.
+//! Checks that every value read from an RDB file or a RESTORE payload survives a round trip through
+//! DUMP, import and export.
 
 use quorate_api::backup::Export;
 use quorate_api::{OwnedArgs, Reply, command};

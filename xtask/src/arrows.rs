@@ -1,8 +1,8 @@
-//! Which crate may import which: the only table, its picture for the docs, and a check against
-//! cargo's metadata.
+//! Defines which crates may depend on each other, checks this table against cargo's metadata, and
+//! renders it for the documentation.
 //!
-//! Cargo refuses cycles; this refuses imports that are not in the table. A new one needs a decision
-//! record first.
+//! Cargo rejects only cycles, whereas this check rejects every dependency between our crates that
+//! is not in the table. Adding such a dependency requires a decision record.
 
 use crate::generated;
 use crate::metadata::{self, Package, Scope};

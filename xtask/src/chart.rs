@@ -1,4 +1,4 @@
-//! Draws the chart of `docs/reference/performance.md` from the table below it.
+//! Generates the chart in `docs/reference/performance.md` from the table of results on that page.
 
 use std::fs;
 

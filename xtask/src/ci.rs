@@ -1,7 +1,8 @@
-//! Runs the steps of the gate or of the full run, and prints a table of their results.
+//! Runs the CI steps and prints a table of their results.
 //!
-//! The gate uses fixed seeds and asserts no wall-clock times, so that only a change can break it.
-//! The full run adds the slow steps, draws a new seed, and records where each step last passed.
+//! The *gate* is the default set of steps. It uses fixed seeds and asserts no wall-clock times, so
+//! that only a code change can break it. The *full run* adds the slow steps, uses a new random
+//! seed, and records the commit on which each step last passed.
 
 mod execute;
 mod history;

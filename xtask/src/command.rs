@@ -1,4 +1,4 @@
-//! A command line that can be run. It is printed in the form in which a person would type it.
+//! Runs external commands, and prints each command line as a user would type it in a shell.
 
 use std::env;
 use std::error::Error;

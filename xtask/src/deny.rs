@@ -1,10 +1,10 @@
-//! `cargo deny` without the network: it always checks licences, bans and sources, and advisories if
-//! there is a database.
+//! Runs `cargo deny` offline. Licences, bans and sources can always be checked, but advisories are
+//! checked only if an advisory database is available.
 //!
-//! cargo-deny searches for a database in `<db-path>/advisory-db-<hash of its URL>/`. It reads the
-//! time of the last fetch from `.git/FETCH_HEAD` there, and the files `crates/**/*.md`. So for a
-//! plain copy of the database, this creates such a directory below `target/`, with a link to the
-//! copy in it.
+//! cargo-deny expects the database in `<db-path>/advisory-db-<hash of its URL>/`. In that
+//! directory, it reads the time of the last fetch from `.git/FETCH_HEAD` and the advisories from
+//! `crates/**/*.md`. To use a plain copy of the database, this module creates such a directory
+//! under `target/`, with a link to the copy.
 
 use std::error::Error;
 use std::fs;

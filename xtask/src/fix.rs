@@ -1,5 +1,5 @@
-//! Corrections that a machine can make: clippy's suggestions, formatting, and the generated parts
-//! of the docs.
+//! Implements `cargo xtask fix`, which applies clippy's suggestions, formats the code and updates
+//! the generated parts of the documentation.
 
 use crate::command::CommandLine;
 use crate::generated;

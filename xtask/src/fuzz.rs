@@ -1,5 +1,5 @@
-//! Fuzzing with libFuzzer: every target runs for a while. It starts with its earlier inputs and
-//! those in the repository.
+//! Runs each fuzz target with libFuzzer for a limited time. A target starts from the corpus of its
+//! earlier runs and from the seed inputs in the repository.
 
 use std::error::Error;
 use std::fs;

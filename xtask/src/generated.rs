@@ -1,6 +1,7 @@
-//! Generated parts of the docs. Each is between two markers: `<!-- name -->` and `<!-- /name -->`.
+//! Maintains the generated parts of the documentation. Each part is enclosed by the markers
+//! `<!-- name -->` and `<!-- /name -->`.
 //!
-//! `ci` compares them, `fix` writes them.
+//! `cargo xtask ci` checks that the parts are up to date, and `cargo xtask fix` rewrites them.
 
 use std::error::Error;
 use std::fs;

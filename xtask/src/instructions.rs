@@ -1,5 +1,5 @@
-//! Counts the instructions of the hot paths with callgrind, and compares them with a baseline.
-//! Unlike times, these counts do not depend on what else the machine does.
+//! Counts the instructions of the hot paths with callgrind, and compares the counts with a
+//! baseline. Unlike timings, instruction counts do not depend on other load on the host.
 
 use std::env::consts::ARCH;
 use std::error::Error;

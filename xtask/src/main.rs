@@ -1,8 +1,9 @@
-//! Quorate's checks and other tasks. `cargo xtask ci` runs the checks, on a developer's machine and
-//! in CI.
+//! Runs Quorate's checks and other development tasks. `cargo xtask ci` runs the same checks locally
+//! and in CI.
 //!
-//! `ci` never changes the checkout; `fix` does. Every rule is a pure function of the files that it
-//! gets. It has a file of its own, and a test in which it finds an error.
+//! `ci` never modifies the checkout, whereas `fix` does. Every lint rule is a pure function of the
+//! files that it receives. Each rule has its own source file, and a test in which it detects a
+//! violation.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,

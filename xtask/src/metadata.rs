@@ -1,4 +1,5 @@
-//! Cargo's knowledge about our own packages: names, declared dependencies and build artifacts.
+//! Queries cargo for the names, declared dependencies and build artifacts of the workspace's
+//! packages.
 
 use std::error::Error;
 

@@ -1,8 +1,8 @@
-//! The optimized build for tests: the simulator, the binary, and the test programs of both.
+//! Builds optimized versions of the simulator, the `quorate` binary and their test executables.
 //!
-//! This is the profile `dev` with the overrides in `.cargo/optimized.toml`, so it reuses the
-//! dependencies of `cargo test`. Cargo shares our own crates only between commands that select the
-//! same packages and features, so all such commands are made here.
+//! The build uses the `dev` profile with the overrides in `.cargo/optimized.toml`, so it reuses the
+//! dependencies that `cargo test` has compiled. Cargo reuses our own crates only between commands
+//! that select the same packages and features, so this module constructs all of these commands.
 
 use std::path::{self, PathBuf};
 use std::{env, fs, io};

@@ -1,4 +1,5 @@
-//! How a check or a task ends.
+//! Defines the outcome of a check or task: it passed, failed, was skipped, or could not run because
+//! of an error.
 
 use std::error::Error;
 

@@ -1,4 +1,5 @@
-//! Runs clients that are not written in Rust on three optimized nodes of this checkout.
+//! Runs the test suites that use non-Rust clients, such as job queues and etcd clients, against an
+//! optimized build of this checkout.
 
 use crate::command::CommandLine;
 use crate::optimized::{self, run_with_binary};

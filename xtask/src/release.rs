@@ -1,5 +1,5 @@
-//! The checks of a release that take too long for every run: a rolling upgrade from the last
-//! release, and a build of every published crate outside of this directory.
+//! Runs the release checks that are too slow for every CI run: a rolling upgrade from the previous
+//! release, and a build of every published crate outside the workspace.
 
 use std::error::Error;
 use std::fs;

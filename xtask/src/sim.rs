@@ -1,4 +1,5 @@
-//! Runs the simulator, and the search for its planted bugs, in the optimized build.
+//! Runs the simulator in the optimized build, and checks that it detects the bugs that are
+//! deliberately planted to test it.
 
 use crate::command::CommandLine;
 use crate::optimized;

@@ -1,5 +1,5 @@
-//! Tests of real processes that run as long as requested. Their options are passed to one test as
-//! variables.
+//! Runs soak tests on real node processes for a requested duration. Command-line options are passed
+//! to the test as environment variables.
 
 use std::error::Error;
 

@@ -1,4 +1,5 @@
-//! Rules about files, words and links. Each is a pure function of the files, in a file of its own.
+//! Runs the repository's lint rules for files, wording and links. Each rule is a pure function of
+//! the tracked files and has its own module.
 
 mod blobs;
 mod columns;

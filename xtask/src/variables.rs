@@ -1,4 +1,4 @@
-//! The environment variables that configure the tests of a run.
+//! Determines the environment variables that configure the tests of a CI run.
 
 use std::error::Error;
 use std::{env, fs, thread};

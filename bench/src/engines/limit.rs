@@ -1,4 +1,4 @@
-//! A limit on a process's memory, including its share of the page cache.
+//! Limits the memory of a process, including its share of the page cache, with a Linux cgroup.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Clients that send requests to a node over RESP, and the results.
+//! Generates the RESP load for the `engines` benchmark and records its latencies.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

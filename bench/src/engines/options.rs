@@ -1,4 +1,4 @@
-//! The options of `engines`.
+//! Parses the command-line options of the `engines` benchmark.
 
 use std::path::{Path, PathBuf};
 

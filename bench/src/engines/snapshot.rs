@@ -1,4 +1,4 @@
-//! How much clients are delayed while the whole state is copied, for a backup, for a follower that
+//! Measures client latency while a node copies its entire state for a backup, for a follower that
 //! needs a snapshot, or for a new member.
 
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! etcd, through the HTTP/JSON gateway of its v3 API.
+//! Starts an etcd cluster and builds requests for the HTTP/JSON gateway of its v3 API.
 
 use std::fmt::Write as _;
 use std::path::Path;

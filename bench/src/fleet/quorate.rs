@@ -1,4 +1,5 @@
-//! Quorate: one node that bootstraps a cluster, and others that join it.
+//! Starts a Quorate cluster and builds HTTP requests for it. The first node bootstraps the cluster,
+//! and the other nodes join.
 
 use std::path::Path;
 

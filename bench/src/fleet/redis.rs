@@ -1,4 +1,4 @@
-//! redis-server or valkey-server: one process, or a primary with replicas.
+//! Starts redis-server or valkey-server, either as a single process or as a primary with replicas.
 
 use std::path::Path;
 

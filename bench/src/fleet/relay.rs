@@ -1,5 +1,5 @@
-//! A port that passes connections on to another one, late in both directions, as a network between
-//! zones does.
+//! Simulates the network latency between zones with a TCP proxy that delays traffic in both
+//! directions.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! The options of `stalls`.
+//! Parses the command-line options of the `stalls` benchmark.
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Clients that repeat one small command, and note how long each reply takes.
+//! Detects stalls with probe clients, each of which repeats one cheap command and records the
+//! latency of every reply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

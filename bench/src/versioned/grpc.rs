@@ -1,4 +1,4 @@
-//! Just enough of etcd's gRPC API to put, read and watch.
+//! Implements a minimal client for etcd's gRPC API that can put, read and watch keys.
 
 use std::future::poll_fn;
 

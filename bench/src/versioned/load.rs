@@ -1,4 +1,5 @@
-//! The loads of `versioned`. Each checks what it gets, so a server can't be fast by being wrong.
+//! Defines the workloads of the `versioned` benchmark. Each workload verifies the responses, so
+//! that a server cannot score well by returning wrong results.
 
 use std::time::{Duration, Instant};
 

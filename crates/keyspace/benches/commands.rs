@@ -1,11 +1,13 @@
-//! Nanoseconds per applied command, in entries of 200 commands on 100,000 keys or members. It
-//! measures both creating and changing them. `cargo test` runs it with only a few, so that it
-//! always works.
+//! Measures the nanoseconds needed to apply a command, using log entries of 200 commands on 100,000
+//! keys or collection members.
 //!
-//! Run it with `cargo bench -p quorate-keyspace`. Arguments after `--`: the beginning of the only
-//! command to measure, the number of keys, and how often each is used. If other programs use the
-//! machine, the number of instructions is more stable than the time: use `valgrind --tool=callgrind
-//! --toggle-collect='commands::apply'` with the built file, and few keys.
+//! The benchmark covers both creating and updating them. `cargo test` runs it with only a few keys,
+//! to check that it still works.
+//!
+//! Run it with `cargo bench -p quorate-keyspace`. The optional arguments after `--` are a prefix
+//! that selects the command to measure, the number of keys, and the number of uses per key. On a
+//! busy host, instruction counts are more stable than times. To count instructions, run the built
+//! executable with few keys under `valgrind --tool=callgrind --toggle-collect='commands::apply'`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! From a command's number to the function that carries it out.
+//! Dispatches each read or write command to its handler, based on the command ID.
 
 pub(crate) mod read_set;
 

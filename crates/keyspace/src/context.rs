@@ -1,5 +1,5 @@
-//! What a handler works with: the state at the time of its command, its budget, and the parsers of
-//! arguments that several types share.
+//! Provides the context in which command handlers run: access to the state at the time of the
+//! command, the work budget, and argument parsers that several data types share.
 
 pub(crate) mod applying;
 pub(crate) mod awaited;

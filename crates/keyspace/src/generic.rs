@@ -1,4 +1,4 @@
-//! Commands on keys of any type, and on databases.
+//! Implements the commands that operate on keys of any type or on entire databases.
 
 pub(crate) mod databases;
 pub(crate) mod expire;

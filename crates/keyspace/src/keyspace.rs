@@ -1,8 +1,9 @@
-//! The keyspace: applies the commands of entries, and answers reads.
+//! Defines [`Keyspace`], the state machine that applies the commands of log entries and serves
+//! reads.
 //!
-//! To apply an entry, call [`Keyspace::begin`], then any of `apply`, `transact`, `once_before`,
-//! `once_after`, `housekeep` and `system_put`, then [`Keyspace::finish`], which writes all of it as
-//! one atomic batch. Reads come between entries.
+//! To apply an entry, first call [`Keyspace::begin`]. Then call any of `apply`, `transact`,
+//! `once_before`, `once_after`, `housekeep` and `system_put`. Finally, call [`Keyspace::finish`],
+//! which writes all changes as one atomic batch. Ordinary reads run between entries.
 
 pub(crate) mod code;
 pub(crate) mod dry_run;

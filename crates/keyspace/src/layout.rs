@@ -1,4 +1,4 @@
-//! The bytes: the keys of all records, what records hold, and their codecs.
+//! Defines the storage format: the keys and values of all records in the engine, and their codecs.
 
 pub(crate) mod codec;
 pub(crate) mod copies;

@@ -1,14 +1,16 @@
-//! What a key means: data types, record layout, expiry.
+//! Implements Quorate's replicated state machine: the data types and their commands, the record
+//! layout, and expiry.
 //!
-//! The crate is pure: a [`Keyspace`] has no clock, no randomness and no I/O besides its engine.
-//! Time and a seed come with each entry ([`Moment`]), so applying is a function of state and entry,
-//! the same on every replica; a rolling digest in the system space proves it.
+//! The crate is deterministic. A [`Keyspace`] has no clock, no source of randomness and no I/O
+//! other than its storage engine. Each log entry supplies a timestamp and a random seed
+//! ([`Moment`]), so the result of applying an entry depends only on the state and the entry. A
+//! rolling digest, stored in a system record, verifies that all replicas compute the same result.
 //!
-//! Start reading at [`keyspace`]. `docs/internals/format.md`, section "Records", shows every stored
-//! byte.
+//! Start reading at [`keyspace`]. The section "Records" of `docs/internals/format.md` documents
+//! every stored byte.
 //!
-//! The modules are layers, lowest first. Each imports only from those before it, which `cargo xtask
-//! tidy` checks against the order below.
+//! The modules form layers and are declared below from lowest to highest. A module may import only
+//! from modules that are declared before it, which `cargo xtask tidy` enforces.
 
 mod layout;
 

@@ -1,4 +1,5 @@
-//! What the node works out about commands before they are applied. Nothing here changes the state.
+//! Analyzes commands and data so that the node can plan work before applying it, for example to
+//! estimate memory or to select keys for eviction. These modules never modify the state.
 
 pub(crate) mod blocking;
 pub(crate) mod expect;

@@ -1,4 +1,5 @@
-//! A frozen state as an RDB file, made part by part for a reader that may be slow.
+//! Exports a frozen view of the state as an RDB file. The file is generated incrementally, because
+//! its consumer may be slow.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
-//! Snapshots: a frozen view as a stream of bytes, and the other way round.
+//! Serializes a frozen view of the state as a snapshot stream, and restores a keyspace from such a
+//! stream.
 //!
 //! ```text
 //! "QUORKS01" [applied index u64]
@@ -6,8 +7,9 @@
 //! [00][records u64]                                      the end
 //! ```
 //!
-//! Equal states give equal bytes. Chunks, checksums and files belong to those who transfer the
-//! stream. This module checks that it is complete and that it contains a keyspace's state.
+//! Equal states produce identical bytes. The code that transfers the stream is responsible for
+//! chunking, checksums and files. This module verifies that a stream is complete and contains the
+//! state of a keyspace.
 
 mod counts;
 mod export;

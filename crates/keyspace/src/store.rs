@@ -1,5 +1,5 @@
-//! Stores keys in an engine, and keeps the indexes, counts, tombstones and the digest right with
-//! every change. Commands write to the engine only through this module.
+//! Stores keys in the engine, and updates the indexes, key counts, tombstones and digest with every
+//! change. Commands write to the engine only through this module.
 
 pub(crate) mod chance;
 pub(crate) mod changes;

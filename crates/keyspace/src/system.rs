@@ -1,4 +1,5 @@
-//! Handlers for what the cluster stores besides keys, and for the leader's own commands.
+//! Implements the commands that manage replicated state other than keys, such as users and scripts,
+//! and the maintenance commands that the leader proposes.
 
 pub(crate) mod backups;
 pub(crate) mod eviction;

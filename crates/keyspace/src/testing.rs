@@ -1,4 +1,5 @@
-//! For tests: a keyspace that executes command lines, and a check of all its records.
+//! Provides test support: a keyspace that executes commands given as text, and a consistency check
+//! of all its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! The data types: one folder or file per type, each with its commands.
+//! Implements the Redis data types. Each type has a module with its commands, and the remaining
+//! modules contain code that several types share.
 
 pub(crate) mod bitmap;
 pub(crate) mod data_type;

@@ -1,7 +1,8 @@
-//! The versioned keys: etcd's data model, in spaces of its own (`docs/decisions/0045`).
+//! Implements the versioned keys, which follow etcd's data model and are stored separately from the
+//! Redis keys (`docs/decisions/0045`).
 //!
-//! [`layout`] draws the records. A [`View`] reads them at a revision, and a [`Writer`] makes the
-//! next revision. No Redis command touches them, and neither do expiry and eviction.
+//! [`layout`] defines the records. A [`View`] reads them at a given revision, and a [`Writer`]
+//! creates the next revision. Redis commands, expiry and eviction never affect versioned keys.
 
 pub(crate) mod alarms;
 mod counts;

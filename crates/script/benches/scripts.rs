@@ -1,7 +1,7 @@
-//! Nanoseconds per run of a script with a host that answers at once. Under `cargo test` a few
-//! rounds only, so that this never rots.
+//! Measures the nanoseconds per script execution, using a stub `Host` that replies immediately.
+//! `cargo test` runs only a few iterations, to check that the benchmark still works.
 //!
-//! `cargo bench -p quorate-script`
+//! Run it with `cargo bench -p quorate-script`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! `bit`: operations on 32 bits, as in LuaBitOp.
+//! Implements Lua's `bit` library, which provides the 32-bit operations of LuaBitOp.
 
 use std::rc::Rc;
 

@@ -1,4 +1,5 @@
-//! Upper bounds that the text of a script gives without being parsed.
+//! Estimates upper bounds for the size of a script's string constants and bytecode, without parsing
+//! the source.
 
 use std::collections::BTreeSet;
 

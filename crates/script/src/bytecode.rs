@@ -1,11 +1,12 @@
-//! Reads the Lua 5.1 bytecode of a library, to tell whether its functions can change anything that
-//! a later call would see.
+//! Analyzes the Lua 5.1 bytecode of a library to determine whether its functions can modify state
+//! that a later call would see.
 //!
-//! Globals are locked, so a function reaches lasting values only through the local variables of the
-//! library's top level. It changes them by assigning to one, or by writing into a table that one
-//! holds. The check accepts top levels without loops, branches or calls of their own functions:
-//! there, the content of each variable can be read off the instructions. Whatever it does not
-//! understand counts as state, which costs time and is never wrong.
+//! Globals are read-only, so a function can reach persistent values only through the local
+//! variables of the library's top-level code. The function can modify state by assigning to such a
+//! variable, or by writing to a table that the variable holds. The analysis accepts only top-level
+//! code without loops, branches or calls to the library's own functions, because the value of each
+//! variable then follows directly from the instructions. Code that the analysis does not understand
+//! is treated as stateful, which makes calls slower but never incorrect.
 
 /// What the bytecode of a library tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! A cache of the most recently used compiled scripts or libraries.
+//! Caches the most recently used compiled scripts or libraries, within limits on their number and
+//! size.
 
 use std::collections::BTreeMap;
 

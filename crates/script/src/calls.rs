@@ -1,5 +1,5 @@
-//! Calls from a script to the host: `redis.call`, `redis.pcall`, `redis.log`, and whether it may
-//! continue.
+//! Forwards a script's calls, such as `redis.call`, `redis.pcall` and `redis.log`, to the `Host`
+//! that runs the script, and asks the `Host` whether the script may continue.
 
 use std::cell::RefCell;
 

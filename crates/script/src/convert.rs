@@ -1,4 +1,4 @@
-//! Replies as Lua values, and Lua values as replies: the tables of
+//! Converts between command replies and Lua values, following the conversion rules in
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/>.
 
 use bytes::Bytes;

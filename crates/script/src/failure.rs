@@ -1,8 +1,9 @@
-//! Errors on their way through Lua.
+//! Propagates errors through Lua code and formats them as Redis does.
 //!
-//! Lua can raise any value, but mlua only a `mlua::Error`. So our errors travel as `mlua::Error`,
-//! and are converted to Redis' form when a script catches them. A halt by the host travels the same
-//! way, but can't be caught.
+//! Lua can raise any value, but mlua can raise only an `mlua::Error`. Errors from Rust code
+//! therefore propagate as `mlua::Error`, and are converted to Redis' format when a script catches
+//! them. When the `Host` halts a script, the halt propagates in the same way, but the script cannot
+//! catch it.
 
 use std::fmt;
 

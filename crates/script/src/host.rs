@@ -1,4 +1,5 @@
-//! The interface between a script and the store.
+//! Defines the [`Host`] trait, through which the caller executes a script's commands and decides
+//! whether the script may continue.
 
 use bytes::Bytes;
 use quorate_api::{Reply, ReplyError};

@@ -1,4 +1,4 @@
-//! One Lua VM with the scripts that it has compiled.
+//! Compiles and runs scripts in one Lua VM, and caches the compiled scripts.
 
 mod functions;
 

@@ -1,4 +1,5 @@
-//! `cjson`: JSON for scripts, with the settings and messages of lua-cjson 2.1.
+//! Implements the `cjson` library for scripts, with the settings and error messages of lua-cjson
+//! 2.1.
 
 mod decode;
 mod encode;

@@ -1,13 +1,15 @@
 //! Runs Lua scripts and functions as Redis 7.2 does.
 //!
-//! A [`Interpreter`] is one Lua VM with its compiled scripts. It knows no key, clock or log. The
-//! caller's [`Host`] executes each command, and decides whether the script may continue. A script
-//! leaves nothing for the next one, and can't crash the process: memory, depth and time are
-//! limited. A script can't catch a halt by the host.
+//! An [`Interpreter`] is one Lua VM with its compiled scripts. It has no access to keys, clocks or
+//! the Raft log. The caller provides a [`Host`], which executes each command and decides whether
+//! the script may continue. A script cannot leave state behind for the next script, and cannot
+//! catch a halt that the host requests. Limits on memory, nesting depth and time prevent a script
+//! from crashing the process.
 //!
-//! The host is asked in proportion to the script's work: instructions, bytes that are allocated or
-//! copied, values that are converted, compiling and collecting garbage. The same memory limit holds
-//! for the VM and for what is built beside it: arguments, encoded texts and the reply.
+//! The interpreter asks the host for permission to continue each time the script has done a fixed
+//! amount of work. Work includes instructions, allocated or copied bytes, value conversions,
+//! compilation and garbage collection. The same memory limit applies to the VM and to the data
+//! built outside it: command arguments, encoded strings and the reply.
 
 mod bits;
 mod bounds;

@@ -1,4 +1,5 @@
-//! Libraries of functions: their first line, and what they register.
+//! Parses the first line of a function library, and validates and collects the functions that the
+//! library registers. For example, this library registers one function:
 //!
 //! ```text
 //! #!lua name=counters

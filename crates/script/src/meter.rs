@@ -1,10 +1,12 @@
-//! Counts the work and the memory of a script, and asks the host in proportion to the work.
+//! Measures the work and memory of a script. After each fixed amount of work, it asks the `Host`
+//! whether the script may continue.
 //!
-//! Lua's hook only counts instructions, and one instruction can copy megabytes. So Lua's collector
-//! is stopped, and [`Meter::charge`] runs it instead. Between two charges the memory can then only
-//! grow, and the growth is exactly what the script has allocated.
+//! Lua's hook counts only instructions, but a single instruction can copy megabytes. Automatic
+//! garbage collection is therefore disabled, and [`Meter::charge`] runs the collector instead.
+//! Memory usage can then only grow between two charges, and the growth equals the amount that the
+//! script has allocated.
 //!
-//! The unit of work is a *step*: about a nanosecond of an optimized build.
+//! The unit of work is a *step*, which corresponds to about one nanosecond in an optimized build.
 
 use std::cell::{Cell, RefCell};
 

@@ -1,4 +1,4 @@
-//! `cmsgpack`: MessagePack for scripts.
+//! Implements the `cmsgpack` library, with which scripts encode and decode MessagePack.
 
 use std::rc::Rc;
 

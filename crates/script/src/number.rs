@@ -1,4 +1,4 @@
-//! Numbers as C reads and prints them.
+//! Parses and formats floating-point numbers like C's `strtod` and the `%g` format of `printf`.
 
 /// `number` as `%.{precision}g` prints it.
 pub(crate) fn general(number: f64, precision: usize) -> String {

@@ -1,4 +1,5 @@
-//! `struct`: values as bytes by a format, as in Lua's struct 0.2.
+//! Implements the `struct` library, which packs and unpacks binary data according to a format
+//! string, as in Lua's struct 0.2.
 
 use std::rc::Rc;
 

@@ -1,7 +1,6 @@
-//! Lua's pattern matching, with counted steps, so that a pattern which takes too long can be
-//! stopped.
+//! Implements Lua's pattern matching with step counting, so that a slow match can be interrupted.
 //!
-//! The C library counts nothing, and a long pattern exhausts its stack.
+//! Lua's own C implementation does not count its work, and a long pattern can overflow its stack.
 
 use std::ops::Range;
 

@@ -1,6 +1,8 @@
-//! Tells whether a server would load a library, without that server: for imports and exports.
+//! Predicts whether Quorate, or a given version of Redis or Valkey, would load a function library,
+//! without contacting a server.
 //!
-//! A server that can't load one library of an RDB file refuses the whole file.
+//! Imports and exports need this check, because a server rejects an entire RDB file if it cannot
+//! load one of the file's libraries.
 
 use std::cell::Cell;
 

@@ -1,4 +1,5 @@
-//! The numbers of `math.random`: those of `lrand48`, the same on every machine.
+//! Generates the numbers for `math.random` with the `lrand48` algorithm, so that a seed produces
+//! the same sequence on every platform.
 
 /// Starts anew with every script, so that no script decides the numbers of the next one.
 #[derive(Clone, Copy, Debug, Default)]

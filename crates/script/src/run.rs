@@ -1,4 +1,5 @@
-//! The state of the script that is running.
+//! Holds the state of the running script that native (Rust) functions need, and counts each call to
+//! such a function as work.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! A VM in which a script sees what Redis shows it, and nothing else. Most of it is in
-//! `sandbox.lua`.
+//! Creates a sandboxed Lua VM that exposes only the globals that Redis exposes to scripts. Most of
+//! the sandbox is implemented in `sandbox.lua`.
 
 use std::rc::Rc;
 

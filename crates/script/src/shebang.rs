@@ -1,4 +1,4 @@
-//! The flags in the first line of a script: `#!lua flags=no-writes,allow-oom`.
+//! Parses the flags in a script's shebang line, such as `#!lua flags=no-writes,allow-oom`.
 
 use quorate_api::{ErrorCode, ReplyError};
 

@@ -1,5 +1,5 @@
-//! The functions that search or build strings. Their C versions can't be halted, and some leave
-//! many times their result as garbage.
+//! Reimplements the Lua functions that search or build strings. The original C functions cannot be
+//! interrupted, and some produce garbage that is many times the size of their result.
 
 use std::ops::Range;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
-//! A script's memory limit holds for all that it makes the process allocate.
+//! Tests that a script's memory limit covers all allocations that the script causes in the process.
 //!
-//! One test looks at the memory of the whole process, so this is a program of its own, and the
-//! others here must stay small.
+//! One test measures the memory of the entire process. This file is therefore a separate test
+//! executable, and its other tests must use little memory.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 

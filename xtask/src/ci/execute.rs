@@ -1,5 +1,5 @@
-//! Runs a step, in the foreground or in the background. A failed command is never retried, because
-//! a rare failure may be a lost write.
+//! Runs a CI step in the foreground or in the background. A failed command is never retried,
+//! because an intermittent failure may indicate a lost write.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;

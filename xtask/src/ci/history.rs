@@ -1,4 +1,5 @@
-//! Records the commit on which each step of the full run last passed, so that a run can resume.
+//! Records the commit on which each step of the full CI run last passed, so that an interrupted run
+//! can resume.
 
 use std::collections::BTreeMap;
 use std::error::Error;

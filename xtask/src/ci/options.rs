@@ -1,4 +1,4 @@
-//! The command line of `cargo xtask ci`.
+//! Parses the command line of `cargo xtask ci`.
 
 use std::error::Error;
 use std::fs;

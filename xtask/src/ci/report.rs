@@ -1,4 +1,5 @@
-//! Collects test counts and failures from the output of each step, and formats the closing table.
+//! Collects test counts and failures from the output of each CI step, and formats the summary
+//! table.
 
 use std::mem;
 use std::time::Duration;

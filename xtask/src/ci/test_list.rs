@@ -1,4 +1,4 @@
-//! Divides a suite of tests between the gate and the full run.
+//! Divides a test suite between the gate (the default CI run) and the slower full run.
 //!
 //! A file lists the tests of one part by name, and the other part is everything else. A test can
 //! therefore never be missing from both parts.

@@ -1,4 +1,4 @@
-//! No large binary files, because git keeps them for ever.
+//! Rejects large binary files, because they would remain in the git history permanently.
 
 use super::finding::Finding;
 use super::tree::{Tree, as_text};

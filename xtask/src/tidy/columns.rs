@@ -1,6 +1,5 @@
-//! Comments and the product's messages are at most 100 columns wide. `rustfmt` limits the width of
-//! code, but not of these. Tables, and everything in a fence (drawings, layouts, examples), may be
-//! wider.
+//! Checks that comments and the product's messages are at most 100 columns wide, which `rustfmt`
+//! does not enforce. Tables and fenced blocks, such as diagrams and examples, may be wider.
 
 use super::finding::Finding;
 use super::ratchet::is_test_file;

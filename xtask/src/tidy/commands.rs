@@ -1,8 +1,8 @@
-//! Every command that clients can send has a line in docs/reference/commands.md and is used in a
-//! test script.
+//! Checks that every command that clients can send is listed in docs/reference/commands.md and is
+//! used in a test script.
 //!
-//! The commands are found in the source text, not by calling the crate, so that this works even if
-//! the crate does not compile.
+//! The rule extracts the commands from the source text of the command table, so it works even if
+//! that crate does not compile.
 
 use super::finding::Finding;
 use super::leftovers::has_word;

@@ -1,4 +1,4 @@
-//! What a rule reports.
+//! Defines a finding, which describes one violation of a lint rule and its location.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Only the binary's own code names flags, because programs that use the library have none.
+//! Checks that library crates do not mention command-line flags, because a program that embeds the
+//! library does not have these flags.
 
 use super::finding::Finding;
 use super::tree::Tree;

@@ -1,4 +1,4 @@
-//! Every .rs file starts with a sentence that says what it is for.
+//! Checks that every Rust file starts with a `//!` sentence, which should state the file's purpose.
 
 use super::finding::Finding;
 use super::tree::Tree;

@@ -1,5 +1,7 @@
-//! The replica works with any engine and any data type. So it does not ask for the kind of its
-//! engine, and names no command on keys: it asks the engine or the keyspace what it needs to know.
+//! Checks that the `replica` crate stays independent of specific engines and data types.
+//!
+//! The replica must not branch on the kind of engine or refer to individual data commands. It must
+//! query the engine or the keyspace for the property that it needs instead.
 
 use super::finding::Finding;
 use super::leftovers::has_word;

@@ -1,4 +1,5 @@
-//! Marks of unfinished work: they belong in an issue, not in the files.
+//! Rejects markers of unfinished work in the repository's files. Such work belongs in the issue
+//! tracker.
 
 use super::finding::Finding;
 use super::tree::{Tree, is_recorded};

@@ -1,8 +1,9 @@
-//! Relative links in markdown lead to existing files. Their anchors lead to headings, lines or
-//! symbols there.
+//! Checks that relative links in Markdown point to existing files, and that their anchors point to
+//! existing headings, lines or symbols.
 //!
-//! A link whose text is code and whose target is a .rs file, such as `Group::propose` to group.rs,
-//! names a symbol. Its last part must be in that file. So the description of the code stays true.
+//! If a link's text is code and its target is a Rust file, such as `Group::propose` linking to
+//! group.rs, the text names a symbol. The last segment of that symbol must occur in the file. This
+//! keeps the documentation consistent with the code.
 
 use super::finding::Finding;
 use super::leftovers::has_word;

@@ -1,5 +1,6 @@
-//! The fuzz targets, a workspace of their own, use the same versions as the product: otherwise they
-//! test other code, and every check builds most dependencies twice.
+//! Checks that the separate fuzz workspace locks the same dependency versions as the product.
+//! Otherwise, the fuzz targets would test different code, and CI would build most dependencies
+//! twice.
 
 use std::collections::BTreeSet;
 

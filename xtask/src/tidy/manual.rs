@@ -1,5 +1,5 @@
-//! The guides of the manual stay short, its table of contents has every page, and each alert has
-//! its section.
+//! Checks that each guide in the manual stays within the word limit, that the table of contents
+//! lists every page, and that each alert has a runbook section.
 
 use super::finding::Finding;
 use super::markdown::{headings, links};

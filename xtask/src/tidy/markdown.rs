@@ -1,4 +1,5 @@
-//! The part of markdown that the rules need: headings, links and anchors, outside of code.
+//! Parses the subset of Markdown that the lint rules need: headings, links and anchors outside of
+//! code.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! File names are nouns: if a name could stand for anything, the file will soon contain anything.
+//! Rejects vague file and directory names such as `utils`, because they attract unrelated code.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Files contain nothing from the machine on which they were written, such as its paths or
-//! registries.
+//! Checks that files contain no details of their author's environment, such as local absolute paths
+//! or package registry hosts.
 
 use super::finding::Finding;
 use super::tree::{Tree, is_recorded};

@@ -1,4 +1,4 @@
-//! A doc comment says something itself. One that only points elsewhere is a detour.
+//! Rejects doc comments that only refer the reader elsewhere instead of describing the item.
 
 use super::finding::Finding;
 use super::tree::Tree;

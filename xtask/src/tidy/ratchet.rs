@@ -1,5 +1,5 @@
-//! The size of files without their tests: a limit, a list of large files, and the median and p90
-//! that we aim at.
+//! Enforces a limit on the number of lines per source file, excluding tests. It also lists the
+//! largest files, and reports the median and 90th percentile sizes with their targets.
 
 use super::finding::Finding;
 use super::tree::{Tree, directories, file_name};

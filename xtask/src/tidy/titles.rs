@@ -1,4 +1,4 @@
-//! A markdown file has exactly one title, which is its first heading.
+//! Checks that each Markdown file has exactly one title, and that the title is its first heading.
 
 use super::finding::Finding;
 use super::manual::SUMMARY;

@@ -1,5 +1,5 @@
-//! The files that git tracks. Other files in the checkout, such as a node's data, do not belong to
-//! the project.
+//! Loads the files that git tracks, as input for the lint rules. Untracked files, such as a node's
+//! data, are not part of the project and are ignored.
 
 use std::collections::BTreeMap;
 use std::error::Error;

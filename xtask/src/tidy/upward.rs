@@ -1,5 +1,6 @@
-//! The modules of `keyspace` are layers, in the order in which its `lib.rs` declares them. None
-//! imports from a later one, and no folder has more modules than a reader can survey.
+//! Checks the layering of the `keyspace` crate: a module must not import from a module that
+//! `lib.rs` declares later. The rule also limits the number of modules in the crate root and in
+//! each layer.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! No white space at the end of a line: it is invisible, and causes useless differences.
+//! Rejects trailing whitespace, which is invisible and adds noise to diffs.
 
 use super::finding::Finding;
 use super::tree::{Tree, extension, is_recorded};

@@ -1,7 +1,8 @@
-//! Private words for things that Redis, etcd or the Raft paper have a name for.
+//! Rejects project-specific words for concepts that have an established name in Redis, etcd or the
+//! Raft paper.
 //!
-//! Only words that have no other use here are listed. "Found", "block" and "room" have other uses,
-//! so they are left to review.
+//! The list contains only words that have no legitimate use in this repository. Words such as
+//! "found", "block" and "room" do have such uses, so they are left to code review.
 
 use super::finding::Finding;
 use super::tree::Tree;

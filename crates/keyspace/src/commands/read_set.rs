@@ -1,5 +1,5 @@
-//! The read set of an entry: its keys and their records. They are prefetched if reading may wait
-//! for a disk.
+//! Determines the read set of a log entry: the keys and records that its commands will access. The
+//! node prefetches these records if reading them could block on the disk.
 
 use std::iter;
 

@@ -1,4 +1,5 @@
-//! The context of a write command: the state, at the time of its entry.
+//! Provides the context of a write command, through which the handler reads and modifies keys at
+//! the timestamp of its log entry.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{Kind, Reply};

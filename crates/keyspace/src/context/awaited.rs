@@ -1,4 +1,4 @@
-//! What a blocked command waits for.
+//! Defines the types that describe the data for which a blocked command, such as BLPOP, is waiting.
 
 use crate::context::patience::Patience;
 

@@ -1,14 +1,14 @@
 //! Limits the records that a read may visit, so that a read of a million elements does not delay
 //! other clients.
 //!
-//! How much a read has to look at depends on the data, not on the arguments, so it is known only
-//! once the read is under way. A thread on which others wait therefore gives its reads a budget. A
-//! read that exceeds it ends with [`Deferral::OverBudget`] and is executed again elsewhere, which
-//! is safe because a read changes nothing.
+//! The cost of a read depends on the data rather than on the arguments, so it is not known in
+//! advance. A thread that also serves other clients therefore assigns a budget to its reads. A read
+//! that exceeds the budget stops with [`Deferral::OverBudget`] and is retried on another thread.
+//! The retry is safe because reads do not modify the state.
 //!
-//! Where a read may look at any number of records, its reply has a limit of memory instead. A
-//! collection on disk can be larger than the memory, and the limit for replies that clients have
-//! not read is checked only when the reply is complete.
+//! A read that may visit any number of records has a memory limit for its reply instead. That limit
+//! is necessary because a collection on disk can be larger than memory, and the limit on a client's
+//! unread replies is checked only after a reply is complete.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! The counts of ranges of versioned keys that a node remembers.
+//! Caches the number of versioned keys in recently counted ranges. The cache is local to the node
+//! and is not part of the replicated state.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,11 +1,11 @@
-//! Keyspace events, with the names and in the order that Redis gives them.
+//! Emits keyspace events with the same names and in the same order as Redis.
 //!
-//! A handler names its event where it acts: with [`Applying::notify`], or by closing a collection
-//! with `close_as`. Three events need no handler: the store says `new` and `expired`, and
-//! [`Applying::remove`] says `del`.
+//! A command handler emits its event when it modifies the key, either by calling
+//! [`Applying::notify`] or by closing a collection with `close_as`. Three events are automatic: the
+//! store emits `new` and `expired`, and [`Applying::remove`] emits `del`.
 //!
-//! Each replica tells its own subscribers, so no event is in the log. Which classes of events are
-//! sent is a cluster-wide setting, stored in a system record.
+//! Each replica notifies its own subscribers, so events are not written to the log. A cluster-wide
+//! setting, stored in a system record, selects the event classes to publish.
 
 use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, KeyEvents, Kind, Reply};

@@ -1,6 +1,6 @@
-//! Turns the time arguments of SET, GETEX and EXPIRE into Unix milliseconds.
+//! Converts the expiry arguments of SET, GETEX and EXPIRE to Unix milliseconds.
 //!
-//! Relative times are added to the entry's timestamp, so that only absolute times are stored.
+//! Relative times are added to the log entry's timestamp, so that only absolute times are stored.
 
 use quorate_api::Reply;
 

@@ -1,8 +1,9 @@
-//! The 80-bit floating point numbers of the x87, in software: Redis uses them for INCRBYFLOAT.
+//! Emulates the x87 80-bit floating-point numbers (`long double`) that Redis uses for INCRBYFLOAT.
 //!
-//! Done in software because replicas must agree to the last digit, whatever machine they run on.
-//! With 64-bit numbers, `0.1 + 0.2` would be 0.30000000000000004, while Redis returns 0.3. A value
-//! is `mantissa * 2^exponent`; every operation rounds once, to nearest, ties to even.
+//! The arithmetic is implemented in software because replicas must compute identical digits on
+//! every CPU architecture. A 64-bit float is not sufficient: `0.1 + 0.2` would be
+//! 0.30000000000000004, whereas Redis returns 0.3. A value is `mantissa * 2^exponent`, and every
+//! operation rounds once, to nearest with ties to even.
 
 mod big;
 

@@ -1,4 +1,4 @@
-//! Integers as Redis reads and writes them.
+//! Parses and formats decimal integers by the same rules as Redis.
 
 use quorate_api::Reply;
 

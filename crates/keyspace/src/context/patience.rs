@@ -1,4 +1,4 @@
-//! How long a blocking command such as BLPOP waits when it finds nothing.
+//! Parses the timeout of a blocking command such as BLPOP, and computes the resulting deadline.
 
 use std::time::Duration;
 

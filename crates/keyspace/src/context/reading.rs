@@ -1,4 +1,5 @@
-//! The context of a read command: one state, at one time.
+//! Provides the context of a read command, through which the handler sees one consistent state at a
+//! fixed time.
 
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};

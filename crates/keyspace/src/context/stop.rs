@@ -1,4 +1,5 @@
-//! Why a command ends early: it already has its reply, or the engine has failed.
+//! Lets a command handler return early with `?`, either because its reply is already determined or
+//! because the storage engine has failed.
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;

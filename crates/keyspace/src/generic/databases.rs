@@ -1,4 +1,4 @@
-//! Whole databases: DBSIZE, FLUSHDB, FLUSHALL, SWAPDB.
+//! Implements the commands that operate on entire databases: DBSIZE, FLUSHDB, FLUSHALL and SWAPDB.
 
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId, Reply};

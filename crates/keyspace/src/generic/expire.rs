@@ -1,4 +1,5 @@
-//! Expiry: EXPIRE, PERSIST, TTL and similar commands.
+//! Implements the commands that set, remove or report a key's expiry: EXPIRE, PERSIST, TTL and
+//! their variants.
 
 use quorate_api::{Args, CommandId, Reply};
 

@@ -1,4 +1,5 @@
-//! Commands about the existence of keys: DEL, UNLINK, EXISTS, TOUCH, TYPE, KEYS.
+//! Implements the commands that delete, find or inspect keys of any type: DEL, UNLINK, EXISTS,
+//! TOUCH, TYPE, KEYS and the internal KV.CONTENT.
 
 use std::ops::ControlFlow;
 

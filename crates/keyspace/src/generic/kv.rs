@@ -1,5 +1,5 @@
-//! The commands of Quorate's own front-ends: they return values with revisions, for ETags and
-//! WATCH.
+//! Implements the internal commands KV.GET, KV.PUT, KV.DELETE and REVISIONS. They expose the
+//! revisions of keys, which Quorate's front-ends need for HTTP ETags and for WATCH.
 
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;

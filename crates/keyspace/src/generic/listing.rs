@@ -1,7 +1,9 @@
-//! KV.LIST: a page of keys in byte order, with the rules of S3's ListObjects.
+//! Implements KV.LIST, which returns a page of keys in byte order, following the rules of S3's
+//! ListObjects.
 //!
-//! Keys that have the separator after the prefix are rolled up into one prefix, which ends with
-//! that separator. The page goes on after them by a seek, so a million keys cost as much as one.
+//! Keys that contain the separator after the requested prefix are rolled up into a common prefix
+//! that ends with that separator. The listing seeks past these keys, so a common prefix costs the
+//! same whether it covers one key or a million.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! MEMORY USAGE: about how many bytes a key and its value take.
+//! Implements MEMORY USAGE, which estimates the number of bytes that a key and its value occupy.
 
 use std::ops::ControlFlow;
 

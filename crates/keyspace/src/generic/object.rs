@@ -1,4 +1,5 @@
-//! OBJECT: what Redis would report about the way a value is stored.
+//! Implements OBJECT. The command reports the encoding that Redis would use for a value, although
+//! Quorate stores values in its own formats.
 
 use std::time::Duration;
 

@@ -1,14 +1,15 @@
-//! RANDOMKEY: every key has about the same chance, although the numbers of keys per slot are not
-//! known.
+//! Implements RANDOMKEY, which selects keys almost uniformly without knowing the number of keys in
+//! each hash slot.
 //!
-//! The keys are chosen with the slot index. Choosing a random position in it would not be fair: the
-//! chance of a key depends on the gap before it, and CRC16 puts names like `k0` to `k9` close
-//! together with wide gaps around them. So this chooses a run of slots, counts its keys, and mostly
-//! rejects a run with few keys. That gives every key the same chance. If all keys are in a few
-//! slots (hash tags), or many are in a few slots of one run, these slots are searched and weighted.
+//! Keys are selected from the slot index. A random position in that index would be biased: a key's
+//! probability would depend on the gap before it, and CRC16 clusters names such as `k0` to `k9`
+//! with wide gaps around them. The command therefore uses rejection sampling. It picks a range of
+//! slots, counts the keys in the range, and usually rejects a range with few keys, which makes all
+//! keys equally likely. If all keys are in a few slots because of hash tags, or many keys are in a
+//! few slots of one range, the command finds these slots and weights them.
 //!
-//! One case is not covered: slots that are much fuller than the average, while most keys are in
-//! other slots. Their keys are chosen less often than others.
+//! One bias remains. If some slots are much fuller than average but most keys are in other slots,
+//! the keys in the fuller slots are selected less often.
 
 use std::ops::ControlFlow;
 

@@ -1,7 +1,8 @@
-//! Builds collections from their elements, for RESTORE and import: KV.RESTORE, KV.LOAD,
-//! RESTORE-PIECE.
+//! Implements the internal commands KV.RESTORE, KV.LOAD and RESTORE-PIECE, which build a collection
+//! from its elements for RESTORE and for imports.
 //!
-//! All three take a type and then the words of elements, which `quorate_rdb::words` describes.
+//! All three commands accept a type name followed by the elements, in the argument format that
+//! `quorate_rdb::words` describes.
 
 use quorate_api::{Args, CommandId as Id, Reply, Span, stream_fields};
 

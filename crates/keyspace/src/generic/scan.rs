@@ -1,15 +1,16 @@
-//! SCAN: goes through the slot index, without keeping any state in the node.
+//! Implements SCAN by iterating over the slot index. The node keeps no state between calls.
 //!
-//! A cursor is the position at which to continue (see [`crate::layout::slot::position`]). It
-//! depends only on keys, so it is valid on any node, after any change and after a failover. A key
-//! that exists from the first call to the last is returned: keys do not move, and all keys between
-//! two cursors are returned together. A key that is created or deleted in the meantime may or may
-//! not be returned. No key is returned twice.
+//! A cursor is the index position at which to continue (see [`crate::layout::slot::position`]).
+//! Positions depend only on key names, so a cursor remains valid on any node, after any write and
+//! after a failover. A key that exists throughout the scan is always returned, because keys never
+//! change position and all keys between two cursors are returned together. A key that is created or
+//! deleted during the scan may or may not be returned. No key is returned twice.
 //!
-//! Some clients (node-redis 4) store numbers as doubles, so cursors are below 2^53: the high bits
-//! of a position, followed by [`SHORT_MARK`]. Version 0.1.0 uses whole positions. As long as a
-//! member may run it (cluster format 1), a cursor is a position whose lowest [`FINE_BITS`] are
-//! zero, which a double holds exactly. Such cursors stay valid after the upgrade.
+//! Some clients, such as node-redis 4, store cursors as doubles. Cursors are therefore below 2^53,
+//! and consist of the high bits of a position followed by [`SHORT_MARK`]. However, Quorate 0.1.0
+//! uses full positions as cursors. While a member may still run that version (cluster format 1), a
+//! cursor is a position whose lowest [`FINE_BITS`] bits are zero, which a double represents
+//! exactly. Such cursors remain valid after the upgrade.
 
 use std::ops::ControlFlow;
 

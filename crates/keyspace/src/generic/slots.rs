@@ -1,4 +1,4 @@
-//! The keys of one hash slot, which are a range of the slot index.
+//! Counts and lists the keys of one hash slot by reading the slot's range of the slot index.
 
 use std::ops::ControlFlow;
 

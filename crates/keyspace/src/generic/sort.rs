@@ -1,9 +1,9 @@
-//! SORT and SORT_RO: return the elements of a list, a set or a sorted set in another order, or the
-//! values of keys that are named after them.
+//! Implements SORT and SORT_RO, which sort the elements of a list, set or sorted set. They return
+//! either the elements or the values of keys whose names are derived from the elements.
 //!
-//! The names of those keys depend on the elements, so they are not known in advance. The log
-//! therefore never contains SORT: the leader sorts in a trial, as it does for scripts, and logs the
-//! resulting list ([`stored`]).
+//! The derived key names are not known in advance, so SORT itself is never written to the log. For
+//! SORT with STORE, the leader sorts in a dry run, as it does for scripts, and logs the writes that
+//! store the resulting list ([`stored`]).
 
 mod order;
 mod pattern;

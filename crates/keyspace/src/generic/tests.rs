@@ -1,4 +1,5 @@
-//! Keys and databases as in Redis 7; every table was compared with redis-server 7.0.15.
+//! Tests that the generic key and database commands behave as in Redis 7. All tables of expected
+//! replies were compared with redis-server 7.0.15.
 
 use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! Moving and copying records: RENAME, RENAMENX, COPY, MOVE.
+//! Implements the commands that move or copy a key: RENAME, RENAMENX, COPY and MOVE.
 
 use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;

@@ -1,4 +1,4 @@
-//! Looks up the stored scripts and functions, for the code that runs them.
+//! Looks up stored Lua scripts and functions so that the node can execute them.
 
 use bytes::Bytes;
 use quorate_engine::{EngineError, Reader};

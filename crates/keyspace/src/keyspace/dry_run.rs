@@ -1,8 +1,10 @@
-//! A dry run: commands run on a scratch layer above the state, and the layer is thrown away.
+//! Implements dry runs, which execute commands on a temporary layer above the state and then
+//! discard that layer.
 //!
-//! This shows what the commands would read, write and answer. Scripts and memory checks need the
-//! writes, staging cuts the writes into pieces, and prefetching needs the records that were read
-//! from the disk.
+//! A dry run reveals the reads, writes and replies of the commands without changing the state. The
+//! leader uses a dry run, called a *trial*, to learn the writes of a script or the memory that an
+//! entry needs. Staging splits the writes of a dry run into pieces, and prefetching keeps the
+//! records that a dry run has read from disk.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! The node's access to the eviction settings, and to the table of key usage.
+//! Exposes the eviction settings and the key usage table (the LRU or LFU data) to the node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Records that only the disk has: which ones they are, and how they come into memory.
+//! Determines which records are only on disk, and loads them into memory before commands need them.
 
 use quorate_api::key_events::Class;
 use quorate_api::limits::DATABASES;

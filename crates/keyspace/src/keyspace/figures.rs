@@ -1,4 +1,5 @@
-//! What a keyspace counts: for INFO and the metrics, and for the pace of housekeeping.
+//! Reports keyspace statistics, which the node uses for INFO, for metrics and to schedule
+//! housekeeping.
 
 use quorate_engine::{Deferral, EngineError};
 

@@ -1,4 +1,5 @@
-//! The steps of a split: how a keyspace comes to have only its [own keys](crate::system::foreign).
+//! Exposes the steps by which a keyspace gives up keys during a shard split. Keys that belong to
+//! the other Raft group after the split are called [foreign keys](crate::system::foreign).
 
 use quorate_api::shards::Slots;
 use quorate_engine::EngineError;

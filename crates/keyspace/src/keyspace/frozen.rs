@@ -1,4 +1,5 @@
-//! Reads on a frozen state, on a thread that may wait for a disk.
+//! Serves reads from a frozen view of the state, so that they can run on a worker thread that may
+//! block on the disk.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;

@@ -1,5 +1,5 @@
-//! The limits of work and memory that a keyspace can be given, and what it has counted
-//! (`docs/decisions/0031`).
+//! Lets the caller limit the work and memory of commands, and reports how much of each the commands
+//! have used (`docs/decisions/0031`).
 
 use quorate_engine::{Deferral, EngineError};
 

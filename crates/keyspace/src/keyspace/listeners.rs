@@ -1,4 +1,5 @@
-//! Which [changes](crate::store::changes) are recorded, and how they are handed out.
+//! Lets the node register the keys whose [changes](crate::store::changes) should be recorded, and
+//! collect the recorded changes.
 
 use quorate_api::KeyEvents;
 

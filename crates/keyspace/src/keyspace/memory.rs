@@ -1,4 +1,4 @@
-//! How much memory the data take, and how much is free beside them.
+//! Computes how much memory the data uses and how much remains below the node's memory limit.
 
 use super::Keyspace;
 

@@ -1,4 +1,5 @@
-//! Reads: between entries, between the commands of one, and from a frozen state.
+//! Executes read commands, either between log entries or between the commands of one entry, and
+//! creates frozen views for reads on other threads.
 
 use std::sync::Arc;
 

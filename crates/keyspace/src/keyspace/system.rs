@@ -1,4 +1,5 @@
-//! What the node reads of the system's own records.
+//! Exposes system records to the node, such as the backup history, the raised alarms and the stored
+//! memory limit.
 
 use super::Keyspace;
 use crate::system::backups;

@@ -1,4 +1,5 @@
-//! The keyspace's interface: entries, reads, timestamps and transactions; and a random model.
+//! Tests the public interface of the keyspace: applying entries, reads, timestamps and
+//! transactions. Submodules test SCAN and compare random commands with a reference model.
 
 use std::ops::ControlFlow;
 

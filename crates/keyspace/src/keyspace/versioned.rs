@@ -1,4 +1,5 @@
-//! What the node reads of the counters of the versioned keys, and how a recovery moves them.
+//! Exposes the counters of the versioned (etcd) keys to the node. After a recovery, it advances the
+//! revision beyond any revision that the original cluster may have issued.
 
 use quorate_api::{Args, CommandId};
 use quorate_engine::EngineError;

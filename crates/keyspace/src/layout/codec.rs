@@ -1,4 +1,4 @@
-//! Reads integers and slices from the start of some bytes, never beyond their end.
+//! Decodes integers and byte slices from the front of a buffer, with bounds checks.
 
 use quorate_engine::EngineError;
 

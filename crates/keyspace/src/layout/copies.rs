@@ -1,8 +1,8 @@
-//! Copies small values for replies into shared chunks, one after the other.
+//! Copies small reply values into shared memory chunks, to avoid one allocation per value.
 //!
-//! Copying 256 bytes costs less than allocating memory for them. It also costs less than changing
-//! the value's reference count, which is in a cache line of its own. A chunk is used again when its
-//! last copy is dropped, which is as soon as the replies are encoded.
+//! Copying 256 bytes is cheaper than allocating memory for them. It is also cheaper than updating
+//! the value's reference count, which is in a separate cache line. A chunk is reused once all
+//! values in it have been dropped, which happens as soon as the replies are encoded.
 
 use std::cell::{Cell, RefCell};
 

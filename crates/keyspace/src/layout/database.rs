@@ -1,7 +1,8 @@
-//! The 16 logical databases and the physical ones behind them.
+//! Maps the 16 logical databases that clients select to physical database IDs.
 //!
-//! Records name a *physical* database. FLUSHDB gives the logical one a new physical id, and
-//! housekeeping removes the old records later. SWAPDB exchanges two rows. So both are O(1).
+//! Records contain the *physical* ID. FLUSHDB assigns a new physical ID to the logical database,
+//! and housekeeping removes the old records later. SWAPDB exchanges two rows of the mapping. Both
+//! commands are therefore O(1).
 
 use std::ops::{Range, RangeInclusive};
 

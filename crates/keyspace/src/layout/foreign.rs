@@ -1,5 +1,8 @@
-//! What the record of the databases says during a split (`docs/decisions/0074`): which keys are
-//! foreign, and how many keys some slots have.
+//! Defines the additional data that the databases record stores during a shard split
+//! (`docs/decisions/0074`).
+//!
+//! This data identifies the foreign keys, which are still stored here but belong to another Raft
+//! group, and holds the key counts of selected sets of slots.
 
 use bytes::Bytes;
 use quorate_api::limits::DATABASES;

@@ -1,4 +1,4 @@
-//! The system record in which housekeeping remembers how far it has come.
+//! Defines the system record that stores the progress of housekeeping in removing old tombstones.
 
 use crate::layout::codec::Decoder;
 

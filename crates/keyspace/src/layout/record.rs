@@ -1,15 +1,16 @@
-//! The value of a key's record: a head that is the same for all types, and the type's own data.
+//! Encodes and decodes the record of a key. The record consists of a header, which is the same for
+//! all data types, and a type-specific payload.
 //!
 //! ```text
 //! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
 //! ```
 //!
-//! A long string without an expiry may have zeros in the expiry field, so that it need not move
-//! when it gets one ([`Head::keeps_expiry_space`]).
+//! A long string without an expiry may have an expiry field that is filled with zeros. An expiry
+//! can then be added without moving the payload ([`Head::keeps_expiry_space`]).
 //!
-//! The payload of a string is its value. The payload of a small collection has all its elements. A
-//! large collection is flagged, and its elements have records of their own; its payload contains
-//! their object id (u64).
+//! The payload of a string is its value, and the payload of a small collection contains all its
+//! elements. A large collection is marked by a flag and stores each element in a separate record.
+//! Its payload contains the object ID (u64) under which these records are stored.
 
 use std::borrow::Cow;
 use std::ops::Range;

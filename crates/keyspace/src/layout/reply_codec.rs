@@ -1,5 +1,5 @@
-//! Replies as bytes, for the idempotency table and between members: a number for the kind, then its
-//! data.
+//! Serializes replies for the idempotency table and for messages between members. An encoded reply
+//! is a type tag followed by the reply's data.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! How much memory replies hold, and the limit for those of a transaction.
+//! Computes the memory size of a reply, and limits the total size of a transaction's replies.
 
 use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;

@@ -1,9 +1,9 @@
-//! The place of a write in the order of all writes: an entry's index and a command's position in
-//! it, as one number.
+//! Computes revisions, which order all writes. A revision combines the index of a log entry and the
+//! position of a command within that entry into one number.
 //!
-//! A revision is global, not a counter for each key. So a key that was deleted and created again
-//! never has an earlier revision again, and an ETag or a watch can't mistake the new key for the
-//! old one.
+//! Revisions are shared by all keys rather than counted per key. A key that is deleted and
+//! recreated therefore never reuses a revision, and neither an ETag nor WATCH can mistake the new
+//! key for the old one.
 
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 

@@ -1,4 +1,5 @@
-//! A key's place in the order of SCAN, which begins with its hash slot.
+//! Computes a key's position in SCAN order, which sorts keys by hash slot and then by a hash of the
+//! key name.
 
 pub use quorate_api::slot::{SLOTS, slot};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,4 +1,5 @@
-//! The keys of all records: spaces differ in their first byte.
+//! Builds the engine keys of all records. The first byte of an engine key selects a *space*, which
+//! contains one category of records.
 //!
 //! ```text
 //! 0x01 system   [01][kind u8][...]                                       see `system`
@@ -10,7 +11,7 @@
 //! 0x07 to 0x0c  the versioned keys and their leases                      see `versioned`
 //! ```
 //!
-//! Integers are big endian, so that byte order is number order.
+//! Integers are big-endian, so that their byte order matches their numeric order.
 
 use quorate_engine::EngineError;
 

@@ -1,5 +1,6 @@
-//! The system space: what a replica knows besides the keys, in the same batches, snapshots and
-//! digest.
+//! Defines the records of the system space, which holds the replicated state other than user keys.
+//!
+//! System records are included in the same write batches, snapshots and digest as user keys.
 //!
 //! ```text
 //! [01][01]                        state: format, applied index, timestamp, digest

@@ -1,4 +1,5 @@
-//! The counters of the versioned keys: one system record, absent until they are first used.
+//! Defines the system record that holds the counters of the versioned (etcd) keys. The record does
+//! not exist until versioned keys are first used.
 
 use quorate_engine::{EngineError, Reader};
 

@@ -1,5 +1,8 @@
-//! What a blocking command such as BLPOP waits for. The keyspace itself never waits: it answers
-//! nil at once, as in MULTI and in scripts, and the replica keeps the client.
+//! Determines which data a blocking command such as BLPOP is waiting for, and which writes can
+//! supply that data.
+//!
+//! The keyspace itself never blocks. It returns nil immediately, as Redis does in MULTI and in
+//! scripts, and the replica keeps the client waiting.
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};

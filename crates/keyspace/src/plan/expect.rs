@@ -1,8 +1,9 @@
-//! Tells the engine which records the next commands will use, so that it can load them into the
-//! processor's cache side by side.
+//! Tells the engine which records the next commands will use, so that the engine can prefetch them
+//! into the CPU cache in parallel.
 //!
-//! A large collection takes up to three steps, because each record names the next: the key's record
-//! has the object id, and a member's record has the score that gives its place in the order.
+//! Prefetching for a large collection takes up to three steps, because each record identifies the
+//! next. The key's record contains the object ID, and a sorted set member's record contains the
+//! score that locates the member in the score index.
 
 use quorate_api::command::Family;
 use quorate_api::limits::DATABASES;

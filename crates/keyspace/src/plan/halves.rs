@@ -1,4 +1,5 @@
-//! Finds the slots that have half of a shard's data, from a few keys of each slot.
+//! Selects the slots that hold about half of a shard's data, for a split. The size of each slot is
+//! estimated from a small sample of its keys.
 
 use std::ops::ControlFlow;
 

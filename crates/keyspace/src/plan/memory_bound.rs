@@ -1,7 +1,9 @@
-//! An upper bound for the memory that a command will take, computed before it is proposed.
+//! Computes an upper bound for the memory that a command will need, before the leader proposes the
+//! command.
 //!
-//! The bound only decides whether the leader runs a trial, which measures the memory exactly. So a
-//! bound that is too high costs only time. By default it is the size of the command's keys.
+//! The bound only determines whether the leader performs a dry run, which measures the memory
+//! exactly. An overestimate therefore costs only time. The default bound is the size of the data
+//! stored at the command's keys.
 
 use quorate_api::command::{Cost, Family, Flags};
 use quorate_api::limits::{OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};

@@ -1,7 +1,8 @@
-//! XREAD or VKV.CHANGES with BLOCK, as a read that its node repeats until it finds something.
+//! Represents XREAD or VKV.CHANGES with BLOCK as a non-blocking read that the node repeats until it
+//! returns data or times out.
 //!
-//! In XREAD, `$` means the last entry at the time of the call. So the last ID of each such stream
-//! is read first, and replaces the `$`.
+//! In XREAD, the ID `$` refers to the stream's last entry at the time of the original call. The
+//! node therefore first reads the last ID of each such stream and substitutes it for `$`.
 
 use bytes::Bytes;
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, command};

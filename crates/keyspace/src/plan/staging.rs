@@ -1,7 +1,8 @@
-//! Turns a command that stores a large collection into the commands that stage it.
+//! Converts a command that stores a large collection into STAGE commands, which write the
+//! collection in several smaller steps.
 //!
-//! The command itself is executed in a dry run, and the records that it writes are cut into
-//! pieces. So nothing here knows how a type lays out its elements.
+//! The original command is executed in a dry run, and the records that it writes are split into
+//! pieces. This module is therefore independent of how each data type stores its elements.
 
 mod pieces;
 

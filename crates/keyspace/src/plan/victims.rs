@@ -1,4 +1,5 @@
-//! Chooses the keys to evict: the coldest of a random sample, as in Redis.
+//! Selects the keys to evict. As in Redis, it takes a random sample of keys and picks the best
+//! candidates according to the eviction policy.
 
 mod candidates;
 #[cfg(test)]

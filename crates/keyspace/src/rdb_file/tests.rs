@@ -1,4 +1,5 @@
-//! States as files.
+//! Tests that an exported RDB file contains the state as of the start of the export, for all data
+//! types, and omits expired data.
 
 use quorate_api::Reply;
 use quorate_api::backup::Export;

@@ -1,4 +1,4 @@
-//! Counts the keys of a stream from its start, where the system records are.
+//! Reads the number of keys in a snapshot from the system records at the start of the stream.
 
 use quorate_engine::EngineError;
 

@@ -1,4 +1,5 @@
-//! Turns a view into a stream.
+//! Serializes a frozen view of the engine as a snapshot stream, either in one call or
+//! incrementally.
 
 use std::ops::ControlFlow;
 

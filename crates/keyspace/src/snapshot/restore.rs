@@ -1,4 +1,4 @@
-//! From a stream to a keyspace.
+//! Restores a keyspace from a snapshot stream that arrives in pieces of any size.
 
 use quorate_engine::{Engine, EngineError};
 

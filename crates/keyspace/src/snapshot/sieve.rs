@@ -1,9 +1,9 @@
-//! Splits a stream into the replica's own records and the keys.
+//! Separates the system records of a snapshot stream from its user data.
 //!
-//! A stream begins with the replica's own records, which are collected in a small keyspace in
-//! memory. The keys, by far the largest part, follow and are passed on. Thus a stream of any length
-//! can be checked, or restored into another cluster, in bounded memory. Most of that memory is the
-//! idempotency table, limited by [`crate::store::once::ONCE_BYTES_MAX`].
+//! The system records come first and are collected in a small in-memory keyspace. The user data,
+//! which is by far the larger part, follows and is passed to the caller. A stream of any length can
+//! therefore be verified, or restored into another cluster, in bounded memory. Most of that memory
+//! holds the idempotency table, which is limited by [`crate::store::once::ONCE_BYTES_MAX`].
 
 use bytes::Bytes;
 use quorate_engine::{Engine as _, MemoryEngine};

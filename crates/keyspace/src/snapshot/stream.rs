@@ -1,4 +1,4 @@
-//! The bytes of the stream: writes and reads records one by one.
+//! Encodes and decodes the snapshot stream format, one record at a time.
 
 use quorate_api::limits::ENTRY_BYTES_MAX;
 

@@ -1,4 +1,5 @@
-//! Streams: complete ones can be restored, all others are refused.
+//! Tests that complete snapshot streams can be restored, and that truncated or malformed streams
+//! are rejected.
 
 use std::ops::ControlFlow;
 

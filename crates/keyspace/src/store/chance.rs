@@ -1,5 +1,5 @@
-//! Random numbers that are the same on every replica, because they are computed from a command's
-//! seed.
+//! Generates pseudorandom numbers from a command's seed, so that every replica computes the same
+//! numbers.
 
 use xxhash_rust::xxh3::xxh3_64;
 

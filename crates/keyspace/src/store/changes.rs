@@ -1,4 +1,5 @@
-//! The stream of changes: what entries do to keys, in the order of the log.
+//! Records the changes that log entries make to keys, in log order. This change stream drives
+//! blocked clients, client tracking and keyspace events.
 //!
 //! ```text
 //!   Store, for each record of a key  -> Written, Removed, Expired --+--> blocked clients
@@ -6,9 +7,9 @@
 //!   handlers, where they act         -> Event("lpush") -------------+--> keyspace events
 //! ```
 //!
-//! The stream is not part of the state. It holds only what somebody on this node listens to, so a
-//! write costs one branch while nobody does. A listener never misses a change silently: changes
-//! that did not fit, or were not recorded, appear as a [`Change::Gap`].
+//! The stream is not part of the replicated state. It contains only changes that have a listener on
+//! this node, so without listeners it costs one branch per write. A listener never misses a change
+//! silently: a [`Change::Gap`] replaces changes that did not fit or were not recorded.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Removes records that no client can reach, so that no listener hears of it.
+//! Removes records that clients can no longer access, such as keys that another shard owns after a
+//! split, without notifying change listeners.
 
 use std::ops::ControlFlow;
 

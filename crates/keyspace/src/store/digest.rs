@@ -1,7 +1,8 @@
-//! The state digest: a hash over every put and delete of every batch, in order.
+//! Computes the state digest, a rolling hash over every put and delete of every batch, in order.
 //!
-//! Replicas compare it at the same index. It proves that they wrote the same data, but not that
-//! those data are still readable: only reading everything again shows that.
+//! Replicas compare their digests at the same log index. Equal digests show that the replicas wrote
+//! the same data. They do not show that the data is still readable, which only a full read can
+//! verify.
 
 use quorate_engine::Patch;
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,4 +1,4 @@
-//! A keyspace event, as the store puts it into the stream of changes.
+//! Defines the class and name with which the store records a keyspace event in the change stream.
 
 use quorate_api::key_events::Class;
 

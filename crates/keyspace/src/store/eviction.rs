@@ -1,4 +1,5 @@
-//! The cluster's settings of eviction, and this node's table of how keys are used.
+//! Holds the cluster-wide eviction settings, and records key accesses in this node's LRU or LFU
+//! usage table.
 
 use std::sync::Arc;
 

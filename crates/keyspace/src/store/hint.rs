@@ -1,4 +1,5 @@
-//! Hints about the next records, so that an engine can load them side by side.
+//! Sends the engine hints about the records that will be read next, so that the engine can prefetch
+//! them in parallel.
 
 use quorate_api::Args;
 use quorate_engine::Reader;

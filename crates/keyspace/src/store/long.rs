@@ -1,5 +1,5 @@
-//! Long strings, which are changed and renamed in place. The cost of a command then depends on how
-//! much it changes, not on the length of the string.
+//! Modifies and renames long strings in place, so that the cost of a command depends on the size of
+//! the change rather than on the length of the string.
 
 use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};

@@ -1,16 +1,17 @@
-//! The XXH3 hash of long values, computed after small changes without reading the whole value.
+//! Recomputes the XXH3 hash of a long value after a small change, without reading the entire value.
 //!
-//! XXH3 reads a long input in blocks of 1 KiB, into a state of eight words. The sum that a block
-//! adds to the state does not depend on earlier blocks; only after adding it is the state mixed:
+//! XXH3 processes a long input in blocks of 1 KiB and accumulates them in a state of eight words.
+//! The sum that a block adds to the state is independent of earlier blocks, because the state is
+//! scrambled ("stir") only after the addition:
 //!
 //! ```text
 //!   state ─► + sum of block 0 ─► stir ─► + sum of block 1 ─► stir ─► ... ─► + the last stripes ─► hash
 //! ```
 //!
-//! So the sums are remembered, which needs a sixteenth of the value's size, and a change reads only
-//! the blocks that it touches. The hash is exactly the same on every member, whether its sums were
-//! remembered or not. (Specification:
-//! <https://github.com/Cyan4973/xxHash/blob/dev/doc/xxhash_spec.md>)
+//! This module caches the sum of each block, which takes a sixteenth of the value's size, and
+//! rereads only the modified blocks. Every member computes the same hash, whether or not it has
+//! cached the sums. The algorithm is specified in
+//! <https://github.com/Cyan4973/xxHash/blob/dev/doc/xxhash_spec.md>.
 
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
-//! Counts the work of commands, in records, and ends a command that exceeds a limit
-//! (`docs/decisions/0031`).
+//! Measures the work of commands as the number of records accessed, and aborts a command that
+//! exceeds a limit (`docs/decisions/0031`).
 //!
-//! A command that is ended gets [`EngineError::Deferred`] from the engine. It may have written a
-//! part of its result, so limits are set only where that can be taken back: after a savepoint, or
-//! in a dry run.
+//! An aborted command receives [`EngineError::Deferred`] from the engine. The command may already
+//! have written part of its result, so limits are set only where writes can be rolled back: after a
+//! savepoint or in a dry run.
 
 mod engine;
 

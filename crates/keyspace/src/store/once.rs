@@ -1,10 +1,10 @@
-//! The idempotency table. For each (client, sequence) it has a fingerprint of the request, and the
-//! answer.
+//! Implements the idempotency table, which maps each (client, sequence number) pair to a
+//! fingerprint of the request and to its reply.
 //!
-//! If a request is sent again within the time window, it is answered from here and changes nothing.
-//! Records are removed by the time of entries, never by a clock, so that all replicas remove the
-//! same ones. They are also removed when there are too many or they are too large, so that the
-//! table stays limited.
+//! A request that is retried within the retention window receives the stored reply and is not
+//! applied again. Records expire by the timestamps of log entries, never by a local clock, so all
+//! replicas remove the same records. To bound the table, the oldest records are also removed when
+//! their number or total size exceeds a limit.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};

@@ -1,4 +1,5 @@
-//! Rolls back the entry that is being applied: its records, and the store's other state.
+//! Implements savepoints, which allow the entry that is being applied to be rolled back. A rollback
+//! restores both the engine's records and the store's in-memory state.
 
 use quorate_api::KeyEvents;
 

@@ -1,8 +1,9 @@
-//! The share of the memory that the system's own tables may take: idempotency records, and scripts.
+//! Defines the fractions of the memory limit that the idempotency table and the stored scripts may
+//! use.
 //!
-//! They count towards the memory limit, and no command of a user removes them. Without a share they
-//! could fill an empty store. All members must forget the same records, so the leader writes the
-//! limit into the state.
+//! These tables count towards the memory limit, and deleting keys does not shrink them. Without
+//! their own limits, they could fill a store that has no keys. All members must discard the same
+//! records, so the leader writes the memory limit into the replicated state.
 
 /// The memory of the two records of a request or a script, besides their bytes.
 pub(crate) const OVERHEAD_BYTES: u64 = 160;

@@ -1,5 +1,5 @@
-//! The system records that a store keeps decoded. They are one value, so that no trial and no
-//! savepoint can miss one.
+//! Caches the decoded system records of a store. They are kept in a single struct, so that a dry
+//! run or a savepoint cannot omit a record when it copies them.
 
 use std::sync::Arc;
 

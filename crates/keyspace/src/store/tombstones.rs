@@ -1,5 +1,5 @@
-//! Tombstones: for each bucket of keys, the last revision at which one of them was deleted. WATCH
-//! needs them for keys that were absent.
+//! Maintains tombstones, which store the revision of the latest deletion in each hash bucket of
+//! keys. WATCH uses them to detect that an absent key was created and then deleted again.
 
 use bytes::Bytes;
 use quorate_engine::EngineError;

@@ -1,14 +1,15 @@
-//! When keys were last used, and how often. Reads must not change records, so each node keeps this
-//! in a separate table in memory.
+//! Tracks how recently and how often keys are used, for LRU and LFU eviction. Reads must not modify
+//! records, so each node keeps this data in a separate in-memory table with these cells:
 //!
 //! ```text
 //! LRU   hash of the key u32 | time of the last use, in steps of 16 ms u32
 //! LFU   hash of the key u32 | the upper 24 bits of that time | counter u8
 //! ```
 //!
-//! A key has its cell in one bucket of eight. If that is full, the key that would be evicted first
-//! loses its cell, and a key without one counts as never used. Worker threads answer reads, too, so
-//! cells are atomic. If two threads race, one use is lost, which does no harm.
+//! Each key hashes to a bucket of eight cells. When a bucket is full, the key that would be evicted
+//! first loses its cell, and a key without a cell counts as never used. Cells are atomic because
+//! worker threads also serve reads. A race between two threads can lose one access, which is
+//! harmless.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};

@@ -1,4 +1,4 @@
-//! Reads the users and roles from their records.
+//! Loads users and roles from their system records.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! The record of scheduled backups. Members use it to agree on which of them makes the next one,
-//! and to remember the last one.
+//! Maintains the system record for scheduled backups. Members use the record to agree on which
+//! member creates the next backup, and to track the previous backup.
 //!
-//! Its content is [`quorate_api::backup::History`], and is not looked at here.
+//! The record contains a [`quorate_api::backup::History`], which this module treats as opaque
+//! bytes.
 
 use bytes::Bytes;
 use quorate_api::backup::HISTORY_BYTES_MAX;

@@ -1,8 +1,8 @@
-//! Eviction: the cluster's settings, and the command that deletes what the leader has chosen
-//! (`docs/decisions/0038`).
+//! Implements the commands that store the cluster's eviction settings and delete the keys that the
+//! leader has selected for eviction (`docs/decisions/0038`).
 //!
-//! Only the settings and the deletions are replicated. Each node tracks key usage and chooses
-//! victims on its own, and applying an entry never depends on that.
+//! Only the settings and the deletions are replicated. Tracking key usage and selecting keys are
+//! local to a node, and the result of applying an entry never depends on them.
 
 use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, Reply, Spec, command};

@@ -1,12 +1,15 @@
-//! Foreign keys: after a split, parent and child both have all records, and each owns some
-//! (`docs/decisions/0074`).
+//! Counts, hides and removes *foreign keys*, which a Raft group still stores after a split but no
+//! longer owns (`docs/decisions/0074`).
+//!
+//! Immediately after a split, the parent and the child both store all records, and each owns a
+//! subset. The steps are:
 //!
 //! ```text
 //!   count_slots  ──►  housekeeping counts  ──►  keep_only  ──►  release  ──►  housekeeping removes
 //! ```
 //!
-//! Until the release no key is lost, except by its expiry or a flush, so a parent can take its
-//! slots back.
+//! Before `release`, a foreign key is deleted only by expiry or by a flush, so the parent can still
+//! take its slots back.
 
 #[cfg(test)]
 mod tests;

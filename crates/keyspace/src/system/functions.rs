@@ -1,8 +1,8 @@
-//! Libraries of functions, as records of the system space (`docs/decisions/0037`).
+//! Stores Lua function libraries as system records (`docs/decisions/0037`).
 //!
-//! The leader runs each library first, and the entry lists the functions that it registered. So no
-//! member needs Lua to store, list or remove them. A call reads only the small record of its
-//! function.
+//! The leader runs a library before proposing it, and the log entry lists the functions that the
+//! library registered. Members can therefore store, list and remove functions without running Lua.
+//! Looking up a function for a call reads only that function's small record.
 //!
 //! ```text
 //! [01][23]                           libraries u64, functions u64, bytes u64

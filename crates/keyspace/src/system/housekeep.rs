@@ -1,5 +1,5 @@
-//! Housekeeping removes old records in limited steps. The leader proposes each step as an entry, so
-//! every replica removes the same records.
+//! Implements housekeeping, which removes expired keys and obsolete records in steps of limited
+//! size. The leader proposes each step as a log entry, so every replica removes the same records.
 
 use std::ops::ControlFlow;
 

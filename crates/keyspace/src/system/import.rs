@@ -1,9 +1,8 @@
-//! What the cluster knows of an import that is under way: how far it has come, and whether expiry
-//! is held back.
+//! Stores the progress of a running import, and whether key expiry is suspended during the import.
 //!
-//! The importer numbers its blocks. Each block names the step before it, and runs only if that step
-//! was the last one applied. So blocks can be pipelined and sent again, and none is applied twice
-//! or after a gap.
+//! The importer numbers its transactions as steps. Each transaction specifies the preceding step,
+//! and runs only if that step was the last one applied. Transactions can therefore be pipelined and
+//! retried without being applied twice or after a missing step.
 
 use bytes::Bytes;
 use quorate_api::limits::IMPORT_POSITION_BYTES_MAX;

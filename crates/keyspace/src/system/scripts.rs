@@ -1,13 +1,15 @@
-//! The text of scripts, by their SHA1. EVALSHA finds them on every member, after a change of leader
-//! and after a restart.
+//! Stores the source of Lua scripts by SHA1 in the replicated state, so that EVALSHA works on every
+//! member, after a leader change and after a restart.
 //!
-//! Most scripts come with EVAL, and some programs write values into the text of each one, so only a
-//! few of these are kept. Scripts from SCRIPT LOAD are expected to stay, and have a higher limit of
-//! their own. Clients react to NOSCRIPT by sending the text again.
+//! Most scripts arrive through EVAL, and some applications embed values in the source of every
+//! script, so only a few EVAL scripts are retained. Clients expect scripts from SCRIPT LOAD to
+//! persist, so these scripts have a separate, higher limit. If a script has been evicted, the
+//! client receives NOSCRIPT and resends the source.
 //!
-//! Scripts are numbered in order of arrival, and the oldest is removed first. If it was used since
-//! it got its number, it gets a new number instead. So a script in use stays, and costs only one
-//! write per round through the table.
+//! Eviction uses a second-chance queue. Scripts are numbered in order of arrival, and the oldest
+//! script is evicted first. If that script has been used since it was numbered, it receives a new
+//! number instead. A script in active use therefore stays, and its use is logged only once per pass
+//! through the queue.
 //!
 //! ```text
 //! [01][21]                            for each origin: records u64, bytes u64, next number u64

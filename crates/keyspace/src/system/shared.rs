@@ -1,5 +1,8 @@
-//! What the shards copy from the root: the records of users, of functions, and of the settings of
-//! eviction and events (`docs/decisions/0071`).
+//! Copies users, function libraries, and the settings for eviction and keyspace events from the
+//! root group to the shards (`docs/decisions/0071`).
+//!
+//! The shard lists the hashes of its records, the root group computes the difference from its own
+//! records, and the shard applies that difference:
 //!
 //! ```text
 //!   shard: SHARED.LIST  ──►  root: SHARED.DIFF list  ──►  shard: SHARED.COPY difference
@@ -9,8 +12,9 @@
 //!             | { key | 0, or 1 and value } ...
 //! ```
 //!
-//! Any machine may do this at any time. A difference takes effect only on the state that was
-//! listed, and only if it is not from an older state of the root than the last one.
+//! Any node may run these steps at any time. The shard ignores a difference if it has applied
+//! another one since it produced the list, or if the difference comes from an older revision of the
+//! root group than the previous one.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,5 +1,5 @@
-//! Collections that are written in pieces, and get their key when they are complete
-//! (`docs/decisions/0028`).
+//! Implements the STAGE commands, which write a large collection in pieces and attach it to its key
+//! only when it is complete (`docs/decisions/0028`).
 //!
 //! ```text
 //!   STAGE.BEGIN     gives out an object id that no key names
@@ -7,9 +7,9 @@
 //!   STAGE.PUBLISH   writes the key's record, if the sources are unchanged
 //! ```
 //!
-//! No command can see the elements before STAGE.PUBLISH. They are left to housekeeping after
-//! STAGE.DROP, or if their writer is silent for too long. [`crate::plan::staging`] computes the
-//! arguments.
+//! The elements are invisible to other commands until STAGE.PUBLISH. Housekeeping removes them
+//! after STAGE.DROP, or if no piece arrives within a timeout. [`crate::plan::staging`] computes the
+//! arguments of these commands.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,5 @@
-//! MEMORY.LIMIT: sets the limit from which the system's tables get their
-//! [shares](crate::store::shares).
+//! Implements MEMORY.LIMIT, which stores the memory limit in the replicated state. The idempotency
+//! table and the stored scripts may use fixed [fractions](crate::store::shares) of that limit.
 
 use quorate_api::{Args, Reply};
 

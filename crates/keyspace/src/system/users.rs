@@ -1,5 +1,7 @@
-//! Users, as records of the system space (`docs/decisions/0025`). The keyspace does not interpret
-//! their rules: it stores the text, and the revisions that created and changed it.
+//! Stores users as system records (`docs/decisions/0025`).
+//!
+//! The keyspace does not interpret a user's ACL rules. It stores their text, together with the
+//! revisions at which the user was created and changed.
 //!
 //! ```text
 //! [01][22][name] -> born u64, ACL version u64, changed u64, rules

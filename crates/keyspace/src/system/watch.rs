@@ -1,10 +1,11 @@
-//! WATCH: checks whether a key is still the same as when it was watched.
+//! Checks for WATCH whether a key has changed since the client started watching it.
 //!
-//! If the key existed, it is recognised by its revision, which is never used again. If it was
-//! *absent*, there is nothing to compare. So each deletion leaves a tombstone: a revision for a
-//! bucket of keys. If the key was absent in a state before the bucket's tombstone, it may have been
-//! created and deleted since then, so the transaction aborts. In rare cases another key of the same
-//! bucket can cause this, too. But a change can never go unnoticed.
+//! If the key existed, the check compares its revision, because revisions are never reused. An
+//! *absent* key has no revision, so each deletion leaves a tombstone, which stores the revision of
+//! the deletion for a hash bucket of keys. If the bucket's tombstone is newer than the watch, the
+//! key may have been created and deleted in the meantime, and the transaction aborts. In rare
+//! cases, the deletion of another key in the same bucket causes an unnecessary abort, but a change
+//! is never missed.
 
 use quorate_api::Watch;
 use quorate_engine::EngineError;

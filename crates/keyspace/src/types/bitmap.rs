@@ -1,4 +1,5 @@
-//! Strings as rows of bits. Bit 0 is the highest one of the first byte.
+//! Dispatches the bitmap commands, which treat a string as an array of bits. Bit 0 is the most
+//! significant bit of the first byte.
 
 mod bits;
 mod combine;

@@ -1,4 +1,5 @@
-//! What the commands on keys of any type need to know of each type.
+//! Defines the operations that each data type must provide for generic commands, such as OBJECT,
+//! DUMP and RESTORE, and for RDB exports.
 
 use quorate_api::{Args, CommandId, Kind, OwnedArgs};
 use quorate_engine::{EngineError, Reader};

@@ -1,15 +1,16 @@
-//! The elements of a hash, a set or a sorted set, by name.
+//! Looks up and iterates over the elements of a hash, set or sorted set by their names.
 //!
-//! A few elements are stored in the record of their key ([`packed`]). Otherwise each has a record
-//! of its own, in the order of the hashes of their names, and the key's record has their number:
+//! A small collection stores its elements in the key's record ([`packed`]). A large collection
+//! stores each element in a separate record, ordered by the hash of the element's name, and the
+//! key's record contains the element count:
 //!
 //! ```text
 //! the key's payload                    object u64 | count u64 | of a sorted set: fences u32 | top level u8
 //! 03 | object u64 | 00 | hash u32 | name  -> value
 //! ```
 //!
-//! As in SCAN, the order depends only on names. So a cursor of HSCAN is valid on any node and after
-//! any change.
+//! As in SCAN, the order depends only on names, so an HSCAN cursor remains valid on any node and
+//! after any write.
 
 use std::ops::ControlFlow;
 

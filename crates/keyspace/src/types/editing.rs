@@ -1,5 +1,5 @@
-//! A collection during a write command. It is opened by its key, its elements are changed, and
-//! closing it writes the key's record once.
+//! Modifies a hash, set or sorted set during a write command. The handler opens the collection,
+//! changes its elements, and closes it, which writes the key's record once.
 
 use quorate_api::{CommandId, Kind};
 use quorate_engine::{EngineError, Found};

@@ -1,7 +1,8 @@
-//! The members of a result while it is computed, each with a score.
+//! Accumulates the members and scores of a result, such as a union of sets, while a command
+//! computes it.
 //!
-//! All members share two allocations. One allocation per member would take twice the memory, and
-//! the allocator could not give it back to the system afterwards.
+//! All members share two allocations. One allocation per member would use twice as much memory,
+//! which the allocator could not return to the operating system afterwards.
 
 use quorate_api::{ErrorCode, Reply};
 

@@ -1,4 +1,4 @@
-//! Hashes: fields and their values under one key.
+//! Dispatches the commands of the hash type, which stores fields and their values under one key.
 
 pub(crate) mod change;
 mod data_type;

@@ -1,6 +1,8 @@
-//! Approximate counts of distinct elements: PFADD, PFCOUNT, PFMERGE.
+//! Implements the HyperLogLog commands PFADD, PFCOUNT and PFMERGE, which estimate the number of
+//! distinct elements.
 //!
-//! A sketch is a string in Redis' own form, so that it can be dumped there and restored here.
+//! A HyperLogLog value, called a sketch, is a string in Redis' own format, so it can be dumped from
+//! Redis and restored in Quorate.
 
 mod estimate;
 mod hash;

@@ -1,8 +1,8 @@
-//! Lists: elements in an order that clients choose.
+//! Dispatches the list commands and resolves their index arguments.
 //!
-//! A small list is stored in the record of its key, like other small collections. In a large one,
-//! each element has a record of its own. Its position never changes while others are added and
-//! removed at the ends:
+//! Like other small collections, a small list is stored in the key's record. A large list stores
+//! each element in a separate record, under a position that does not change when other elements are
+//! pushed or popped:
 //!
 //! ```text
 //! the key's payload                   object u64 | count u64 | position of the first u64

@@ -1,11 +1,11 @@
-//! The elements of a small collection, one after the other, in the record of its key.
+//! Packs the elements of a small collection consecutively into the key's record.
 //!
 //! ```text
 //! { name length | name | value length | value } ...       a length below 128 in one byte, else in two
 //! ```
 //!
-//! So every command reads and writes only one record. No other records belong to it, so it can be
-//! overwritten or deleted without reading it.
+//! A command on a small collection therefore reads and writes only one record. Because there are no
+//! separate element records, the collection can be overwritten or deleted without being read.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The pieces of a value for an RDB file, one at a time.
+//! Reads a value of any type in successive pieces, for export to an RDB file.
 
 use std::ops::ControlFlow;
 

@@ -1,11 +1,12 @@
 //! Picks elements of a collection uniformly at random, for HRANDFIELD, ZRANDMEMBER, SPOP and
 //! similar commands.
 //!
-//! In a large collection, a draw picks a range of hashes (a "window") and a place in it. A window
-//! has more places than most windows have elements. If the place is empty, both are picked again.
-//! Windows begin anywhere, so each element is in equally many. The only bias comes from windows
-//! with more elements than places, whose last elements can't be picked. That shifts about a
-//! thousandth of the total probability.
+//! A large collection is sampled by rejection. Each attempt picks a range of name hashes (a
+//! "window") and an index within the window. The number of possible indexes is larger than the
+//! number of elements in most windows. If there is no element at the index, both the window and the
+//! index are picked again. A window can start at any hash, so every element belongs to the same
+//! number of windows. The only bias comes from windows with more elements than indexes, whose last
+//! elements cannot be picked. This bias shifts about a thousandth of the total probability.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

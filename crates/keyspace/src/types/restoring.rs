@@ -1,4 +1,5 @@
-//! What RESTORE and an import hand to a type: the key, and the words of its elements.
+//! Defines the input that RESTORE and imports pass to a data type: the destination key and the
+//! arguments that encode the elements.
 
 use quorate_api::{Args, Kind, Reply};
 

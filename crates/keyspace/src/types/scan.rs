@@ -1,4 +1,4 @@
-//! HSCAN, SSCAN and ZSCAN, and the cursors and options that they share with SCAN.
+//! Implements HSCAN, SSCAN and ZSCAN, and parses the cursors and options that they share with SCAN.
 
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Found};

@@ -1,4 +1,4 @@
-//! Sets: different members under one key.
+//! Dispatches the commands of the set type, which stores distinct members under one key.
 
 mod algebra;
 mod change;

@@ -1,7 +1,8 @@
-//! Sorted sets: members under one key, each with a score, in the order of scores and then of names.
+//! Dispatches the commands of the sorted set type, whose members are ordered by score and then by
+//! name.
 //!
-//! [`members`] changes them, [`slice`] visits them, [`order`] has the records of large ones,
-//! [`combine`] makes one of several.
+//! [`members`] modifies a sorted set, [`slice`] iterates over a range of members, [`order`] defines
+//! the score index of a large set, and [`combine`] computes unions, intersections and differences.
 
 mod change;
 mod combine;

@@ -1,9 +1,9 @@
-//! Streams: entries with fields, each with a higher ID than all before it, and groups of consumers
-//! that share them.
+//! Dispatches the commands of the stream type. A stream contains entries with strictly increasing
+//! IDs, and can have consumer groups.
 //!
-//! A small stream without groups is stored in the record of its key. Otherwise each entry has a
-//! record of its own. The stream's other data is in the record of its key, so a stream without
-//! entries still exists.
+//! A small stream without consumer groups is stored entirely in the key's record. Any other stream
+//! stores each entry in a separate record. The stream's metadata is always in the key's record, so
+//! a stream continues to exist when it has no entries.
 //!
 //! ```text
 //! small   payload    last ID | highest deleted ID | entries added u64 | { length | ID | length | fields } ...
@@ -11,9 +11,9 @@
 //!         03 | object u64 | 00 | ID -> fields
 //! ```
 //!
-//! The records of groups are described in `group`. Commands on groups do not change the key's
-//! record. So clients that watch a stream or wait for its entries are not woken when others read
-//! it.
+//! The `group` module describes the records of consumer groups. Consumer group commands do not
+//! modify the key's record, so a consumer's reads do not affect clients that watch the stream or
+//! wait for new entries.
 
 mod change;
 mod claim;

@@ -1,4 +1,4 @@
-//! Strings.
+//! Groups the modules that implement the string commands.
 
 pub(crate) mod compare;
 pub(crate) mod counter;

@@ -1,7 +1,9 @@
-//! The sets that SDIFF and ZDIFF subtract from their first one.
+//! Checks whether a member occurs in any of the sets that SDIFF or ZDIFF subtracts from its first
+//! set.
 //!
-//! Looking each member up in each of many small sets would cost members times sets. So the small
-//! sets are read once, and the hashes of their members tell where a lookup is worth it.
+//! Looking up every member in each of many small sets would cost O(members * sets). The small sets
+//! are therefore read once to index the hashes of their members, and a small set is searched only
+//! if it contains a matching hash.
 
 use std::ops::ControlFlow;
 

@@ -1,5 +1,5 @@
-//! The alarms that operators have raised through etcd's API. While any is raised, writes that add
-//! data to the versioned keys are refused.
+//! Stores the alarms that operators have raised through etcd's API. While any alarm is active,
+//! writes that add data to the versioned keys are rejected.
 //!
 //! ```text
 //! [01][33] -> member u64 ...

@@ -1,7 +1,9 @@
-//! Exact counts of ranges without walking them. Kubernetes needs one with every page of a list.
+//! Computes the exact number of versioned keys in a range, avoiding a scan where possible.
+//! Kubernetes requires this count with every page of a list.
 //!
-//! The engine counts the present keys. For an old revision, that count is corrected by the changes
-//! since then. A count at a revision never changes, so each node remembers its latest counts.
+//! The engine counts the current keys. For an older revision, that count is adjusted by the changes
+//! made since the revision. The count at a given revision never changes, so each node caches its
+//! most recent counts.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! The history: its events, its compaction, and the housekeeping after that.
+//! Reads watch events from the history of the versioned keys, compacts that history, and removes
+//! the compacted records during housekeeping.
 
 use quorate_api::versioned::{
     Changes, ChangesResponse, Compact, Event, EventKind, Header, KeyValue, Refusal, Response as _,

@@ -1,5 +1,7 @@
-//! VKV.IMPORT: loads the keys of another cluster with their revisions. All other commands are
-//! refused meanwhile, so nobody sees a partial import, and the lease clock stands still.
+//! Implements VKV.IMPORT, which loads the versioned keys of another cluster with their revisions.
+//!
+//! During an import, all other commands on versioned keys are rejected, so clients never see a
+//! partial import and the lease clock does not advance.
 
 use std::collections::BTreeSet;
 

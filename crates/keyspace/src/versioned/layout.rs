@@ -1,4 +1,4 @@
-//! The records of versioned keys.
+//! Defines the records that store versioned keys, their history and their leases.
 //!
 //! ```text
 //! [07][key]                          -> create, mod, version, lease (8 bytes each), value
@@ -9,9 +9,10 @@
 //! [0c][deadline][lease]              -> empty
 //! ```
 //!
-//! A key at revision R is its first `08` record above R, or else its `07` record. In an escaped
-//! key, `00` is `00 ff`, and `00 01` ends it. So escaped keys sort as keys do, and all records of
-//! one key are neighbours.
+//! The state of a key at revision R is in the key's first `08` record with a revision above R. If
+//! there is no such record, the state is in the key's `07` record. An escaped key encodes the byte
+//! `00` as `00 ff` and ends with `00 01`. Escaping therefore preserves the order of keys, and all
+//! history records of one key are adjacent.
 
 use bytes::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue};

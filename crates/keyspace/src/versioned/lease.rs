@@ -1,5 +1,7 @@
-//! Leases, and their clock. The clock is in the log and moves only with VKV.TICK, because the
-//! timestamps of entries may run too fast (`docs/decisions/0046`).
+//! Implements etcd's leases and the replicated clock by which they expire.
+//!
+//! The lease clock advances only through VKV.TICK commands in the log. It does not use the
+//! timestamps of log entries, because they can advance too quickly (`docs/decisions/0046`).
 
 use std::ops::ControlFlow;
 

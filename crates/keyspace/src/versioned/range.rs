@@ -1,4 +1,5 @@
-//! VKV.RANGE: filters, order, limit and count, as etcd combines them.
+//! Implements VKV.RANGE, which reads a range of versioned keys. Filters, sorting, the limit and the
+//! count interact as they do in etcd.
 
 use bytes::Bytes;
 use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};

@@ -1,5 +1,5 @@
-//! What a command on versioned keys will read, and how much memory it may take, as far as its
-//! arguments tell.
+//! Predicts from its arguments which records a command on versioned keys will read, and how much
+//! memory the command may need.
 
 use std::ops::ControlFlow;
 

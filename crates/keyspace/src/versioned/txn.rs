@@ -1,5 +1,8 @@
-//! VKV.PUT, VKV.DEL and VKV.TXN. A transaction first evaluates all its conditions, also the nested
-//! ones, then checks the operations that they choose, and only then executes them.
+//! Implements VKV.PUT, VKV.DEL and VKV.TXN, the put, delete and transaction commands for versioned
+//! keys.
+//!
+//! A transaction first evaluates all its conditions, including nested ones. It then validates the
+//! operations in the selected branches, and only then executes them.
 
 use std::cmp::Ordering;
 

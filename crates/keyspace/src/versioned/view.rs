@@ -1,4 +1,5 @@
-//! Reads versioned keys at a revision.
+//! Reads versioned keys as they were at a given revision, by combining the current records with the
+//! history.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! A VKV.CHANGES that waits: the replica repeats it whenever there is a new revision.
+//! Tracks the progress of a blocking VKV.CHANGES, the read command behind etcd watches. The replica
+//! repeats the read whenever there is a new revision.
 
 use quorate_api::command::Family;
 use quorate_api::versioned::{Changes, ChangesResponse, Request as _, Response as _, parse};

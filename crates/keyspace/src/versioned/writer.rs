@@ -1,4 +1,5 @@
-//! Makes revisions: each put and deletion updates the present, the history and the leases' keys.
+//! Creates new revisions of the versioned keys. Each put or delete updates the key's current
+//! record, the history, and the index of keys attached to leases.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;

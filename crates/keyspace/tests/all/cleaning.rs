@@ -1,5 +1,5 @@
-//! The cost of cleaning up depends only on the amount of removed data, on the disk engine too,
-//! whatever was cleaned up before. The tests count passed records, not time.
+//! Tests that the cost of a cleanup depends only on the amount of data that it removes, and not on
+//! earlier cleanups, even with the disk engine. The tests count scanned records instead of time.
 
 use std::path::Path;
 

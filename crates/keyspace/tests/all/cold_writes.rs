@@ -1,5 +1,5 @@
-//! Writes never wait for the disk. Some do not read what they replace, and need no data from the
-//! disk. For the others, the data is read ahead.
+//! Tests that applying a write never blocks on the disk. A write either does not read the value
+//! that it replaces, or has its data prefetched.
 
 use std::path::Path;
 

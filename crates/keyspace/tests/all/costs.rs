@@ -1,7 +1,8 @@
-//! What every command costs, directly and in a trial (as in a script), with few and with many
-//! elements. The cost is a count of records and of copied bytes, never a time.
+//! Tests how the cost of every command scales from few to many elements, both in direct execution
+//! and in a dry run, as used for scripts.
 //!
-//! `cases.txt` has the commands. Each row of the command table and each of its options needs one.
+//! Cost is measured in records and copied bytes, never in time. `cases.txt` lists the test cases.
+//! Every data command in the command table needs a case, and so does each of its options.
 
 mod counting;
 mod data;

@@ -1,5 +1,7 @@
-//! Commands that cluster format 3 executes in a new way, drawn by chance. In format 2 they must
-//! come to the digest of version 0.2.0, and in both formats to the same data, also in a trial.
+//! Tests random sequences of the commands whose execution changed in cluster format 3.
+//!
+//! In format 2, the commands must produce the same digest as Quorate 0.2.0. Both formats must
+//! produce the same data, including in a dry run.
 
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;

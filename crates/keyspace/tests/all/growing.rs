@@ -1,5 +1,5 @@
-//! If a part of a long string changes, the string is not copied, on either engine. The test checks
-//! whether it keeps its address, not the time.
+//! Tests that neither engine copies a long string when part of it changes. The tests check that the
+//! string keeps its memory address, instead of measuring time.
 
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::Attended;

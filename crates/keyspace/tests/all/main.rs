@@ -1,5 +1,5 @@
-//! The tests of the keyspace from outside. They are one program, because each program costs a build
-//! and a link.
+//! Collects the keyspace's integration tests into one executable, because each additional
+//! executable would have to be compiled and linked separately.
 
 #![allow(
     clippy::disallowed_methods,

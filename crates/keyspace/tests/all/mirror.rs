@@ -1,14 +1,17 @@
-//! The disk engine beside the memory engine under every command of the table, in a process that is
-//! killed (-9) again and again.
+//! Compares the disk engine with the memory engine for every command in the command table, in a
+//! process that is repeatedly killed with SIGKILL.
 //!
-//! What entry n does follows from n and the seed. So after each kill the memory engine is made anew
-//! from the entries up to the one which the disk engine has kept: both must hold the same records,
-//! byte for byte, the digest among them. From there on a mirror applies what follows to both, and
-//! compares every read.
+//! The content of entry n is derived from n and the seed. After each kill, the test rebuilds the
+//! memory engine by replaying entries up to the last entry that the disk engine has retained. Both
+//! engines must then hold byte-identical records, including the digest. A mirror engine applies the
+//! subsequent entries to both engines and compares every read.
 //!
-//! `QUORATE_TEST_SEED=7 QUORATE_MIRROR_LIVES=200 cargo test -p quorate-keyspace --test all mirror
-//! --
-//! --nocapture`
+//! To specify the seed and the number of process runs:
+//!
+//! ```text
+//! QUORATE_TEST_SEED=7 QUORATE_MIRROR_LIVES=200 \
+//!     cargo test -p quorate-keyspace --test all mirror -- --nocapture
+//! ```
 
 mod changes;
 

@@ -1,4 +1,4 @@
-//! The versioned keys, on both engines.
+//! Tests the versioned (etcd) keys on both storage engines.
 
 mod bounds;
 mod cases;

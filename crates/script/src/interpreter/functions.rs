@@ -1,4 +1,5 @@
-//! Loads libraries, and calls their functions (`docs/decisions/0037`).
+//! Loads function libraries and calls their functions (`docs/decisions/0037`). The diagram shows
+//! the stages of a call and where the result of each stage is cached.
 //!
 //! ```text
 //!   code ──compile──> bytecode ──read──> chunk ──run the top level──> callbacks ──> the call

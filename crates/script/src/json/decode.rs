@@ -1,4 +1,4 @@
-//! JSON as Lua values.
+//! Parses JSON text into Lua values for `cjson.decode`.
 
 use mlua::{Lua, LuaString, Table, Value};
 

@@ -1,4 +1,4 @@
-//! Lua values as JSON.
+//! Serializes Lua values as JSON text for `cjson.encode`.
 
 use mlua::{Function, Lua, Table, Value};
 use quorate_api::limits::ENTRY_BYTES_MAX;

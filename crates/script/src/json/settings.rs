@@ -1,4 +1,4 @@
-//! The settings of `cjson`.
+//! Defines the `cjson` settings, which a script can change for the duration of its own execution.
 
 /// The deepest nesting, whatever a script sets. All enclosing tables are held at once.
 pub(super) const DEPTH_MAX: u32 = 1000;

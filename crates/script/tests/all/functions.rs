@@ -1,4 +1,5 @@
-//! Libraries keep nothing between calls, cost little to call, and can't load for ever.
+//! Tests that function libraries keep no state between calls, that calls are cheap, and that
+//! loading a library cannot run forever.
 
 use bytes::Bytes;
 use quorate_api::functions::{Library, too_large};

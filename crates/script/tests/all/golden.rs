@@ -1,7 +1,8 @@
-//! The scripts in `testscripts` and what they return, here and in a real redis-server.
+//! Runs the scripts in `testscripts` in this interpreter and in a real redis-server, and compares
+//! the results with the expected replies.
 //!
-//! An empty line separates scripts. `-->` is the reply, as [`show`] writes it; `--!` says why
-//! redis-server 7.0 replies something else.
+//! In these files, an empty line separates scripts. `-->` introduces the expected reply, in the
+//! format of [`show`], and `--!` explains why redis-server 7.0 returns a different reply.
 
 use bytes::Bytes;
 use quorate_api::Reply;

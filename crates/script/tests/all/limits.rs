@@ -1,4 +1,4 @@
-//! No script can crash the process, or catch a halt by the host.
+//! Tests that a script can neither crash the process nor catch a halt that the `Host` requests.
 
 use quorate_api::Reply;
 use quorate_script::{Halt, Interpreter, Limits, LogLevel};

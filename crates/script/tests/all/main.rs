@@ -1,5 +1,5 @@
-//! The tests of the interpreter from outside. They are one program, because each program costs a
-//! build and a link.
+//! Collects the interpreter's integration tests into one executable, because each additional
+//! executable would have to be compiled and linked separately.
 
 #![allow(clippy::unwrap_used, reason = "test code outside of test functions")]
 

@@ -1,5 +1,7 @@
-//! What the comparison with redis-server doesn't show: fields and keys that a write finds expired,
-//! older formats, and a state that was away.
+//! Tests the keyspace events that the comparison with redis-server does not cover.
+//!
+//! The cases are writes that encounter expired keys or fields, older cluster formats, and entries
+//! that are applied while a read-only copy temporarily replaces the keyspace.
 
 use crate::store::changes::{Change, KeyChange};
 use crate::testing::Play;

@@ -1,5 +1,5 @@
-//! Natural numbers of any size, with the operations that reading and writing floating point numbers
-//! need.
+//! Implements the arbitrary-precision unsigned integers that are needed to parse and format
+//! floating-point numbers.
 
 use std::cmp::Ordering;
 

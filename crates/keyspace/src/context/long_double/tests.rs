@@ -1,4 +1,5 @@
-//! Every expectation here was checked against redis-server 7.0.15 on x86-64.
+//! Tests the parsing, addition and formatting of 80-bit floating-point numbers. All expected values
+//! were checked against redis-server 7.0.15 on x86-64.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Collections that come in pieces.
+//! Tests restoring a collection from several pieces, including pieces that are rejected or arrive
+//! after the key's expiry time.
 
 use quorate_api::{Reply, stream_fields};
 use quorate_rdb::{

@@ -1,4 +1,5 @@
-//! Selects and sorts the elements that SORT must return, out of any number.
+//! Sorts elements for SORT and selects the requested range. The input can be of any size, because
+//! the sorter discards elements that can no longer be part of the result.
 
 use std::cmp::Ordering;
 use std::ops::Range;

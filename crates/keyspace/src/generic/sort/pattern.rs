@@ -1,4 +1,4 @@
-//! Patterns of BY and GET: they lead from an element to a key or to a field of a hash.
+//! Resolves the BY and GET patterns of SORT, which map an element to a key or to a hash field.
 
 use bytes::Bytes;
 use quorate_api::limits::KEY_BYTES_MAX;

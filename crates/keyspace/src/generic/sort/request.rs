@@ -1,4 +1,4 @@
-//! The arguments of SORT.
+//! Parses the arguments of SORT and SORT_RO.
 
 use std::ops::Range;
 

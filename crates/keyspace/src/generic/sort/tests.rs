@@ -1,4 +1,5 @@
-//! SORT as clients see it, and a model that small and large collections must agree with.
+//! Tests the replies of SORT, and compares its results for small and large collections with a
+//! reference model.
 
 use quorate_api::{OwnedArgs, command};
 

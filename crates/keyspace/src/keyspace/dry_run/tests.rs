@@ -1,4 +1,5 @@
-//! What a trial says, and what comes of it when it is applied.
+//! Tests that applying the writes of a dry run reproduces its state, and that successive random
+//! commands in a script use different seeds.
 
 use quorate_api::{OwnedArgs, command};
 

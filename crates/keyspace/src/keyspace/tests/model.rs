@@ -1,5 +1,6 @@
-//! Random commands are compared with a simple model: values, expiry, databases, watches. The same
-//! entries are then applied on another replica, from the start and from a snapshot.
+//! Runs random commands and compares values, expiry, databases and watches with a simple reference
+//! model. The test then replays the same entries on another replica, both from the start and from a
+//! snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

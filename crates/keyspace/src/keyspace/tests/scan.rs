@@ -1,4 +1,5 @@
-//! The guarantee of SCAN: keys that exist all the time are returned, and none is returned twice.
+//! Tests the guarantees of SCAN: every key that exists throughout a scan is returned, and no key is
+//! returned twice.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Cuts the records of a collection into the arguments of STAGE.PUT.
+//! Splits the records of a collection into pieces of limited size, each of which becomes an
+//! argument of one STAGE.PUT command.
 
 use std::collections::VecDeque;
 

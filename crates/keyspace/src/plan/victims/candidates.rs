@@ -1,11 +1,12 @@
-//! Draws the keys of a sample: each key that the policy allows to evict has the same chance.
+//! Samples candidates for eviction uniformly from the keys that the policy allows to be evicted.
 //!
-//! No engine finds the n-th record of an index quickly, and a random place in an index is not fair:
-//! deadlines come in clusters, and hash tags fill single slots. So there are two ways:
+//! No engine can find the n-th record of an index quickly. Seeking to a random position would be
+//! biased, because expiry times are clustered and hash tags concentrate keys in single slots. The
+//! module therefore uses one of two methods:
 //!
-//! - Pass a whole index, and take one record of every so many.
-//! - Take the same share of the hashes in every slot. That needs a search for each slot, and so
-//!   costs the same for any number of keys.
+//! - Scan an entire index, and select one record out of every n.
+//! - Select the same fraction of the hash range in every slot. This requires one seek per slot, so
+//!   the cost does not depend on the number of keys.
 
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! Tests that each key has the same chance to be sampled, whatever its deadline, name and database.
+//! Tests that eviction samples all keys with equal probability, regardless of their expiry time,
+//! name and database.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

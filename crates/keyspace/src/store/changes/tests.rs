@@ -1,4 +1,5 @@
-//! What listeners get, also when the stream is full and when the state is away.
+//! Tests which changes listeners receive, including when the change stream is full, when a worker
+//! thread applies an entry, and when a snapshot replaces the state.
 
 use super::{Change, ITEMS_MAX, KeyChange};
 use crate::testing::Play;

@@ -1,4 +1,5 @@
-//! An engine with a [`Meter`]: commands reach records only through it, so none can go uncounted.
+//! Wraps the storage engine with a [`Meter`]. Commands access records only through this wrapper, so
+//! every access is counted.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;

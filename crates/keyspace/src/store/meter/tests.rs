@@ -1,4 +1,5 @@
-//! Commands are ended at their limits, and an entry that is rolled back leaves no trace.
+//! Tests that commands are aborted at their work and memory limits, and that an entry has no effect
+//! after it is rolled back.
 
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::EngineError;

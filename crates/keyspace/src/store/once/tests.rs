@@ -1,4 +1,5 @@
-//! The table: its exact bytes, its limits, and the requests that it refuses.
+//! Tests the idempotency table's storage format, its size limits and its rejection of invalid
+//! requests.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What is chosen under each policy, and what the command that evicts it spares.
+//! Tests which keys each eviction policy selects, and which of the selected keys EVICT must skip.
 
 use std::time::Duration;
 

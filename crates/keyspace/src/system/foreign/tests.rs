@@ -1,4 +1,5 @@
-//! Foreign keys are compared with a model on both engines.
+//! Tests how keys that belong to another Raft group after a split are hidden and removed. Random
+//! splits on both engines are compared with a reference model.
 
 use std::collections::{BTreeMap, BTreeSet};
 

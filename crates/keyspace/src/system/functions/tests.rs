@@ -1,4 +1,5 @@
-//! Libraries are stored as a whole or not at all, and leave nothing behind.
+//! Tests that function libraries are stored atomically, and that deleting a library removes all its
+//! records.
 
 use quorate_api::functions::Definition;
 

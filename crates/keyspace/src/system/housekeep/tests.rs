@@ -1,4 +1,5 @@
-//! Housekeeping removes old records in time, within its limits, and nothing else.
+//! Tests that housekeeping removes obsolete records when they are due, stays within its budget, and
+//! preserves all other records.
 
 use quorate_engine::engine::Visitor;
 use quorate_engine::{EngineError, Found, Reader, View};

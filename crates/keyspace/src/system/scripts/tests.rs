@@ -1,4 +1,5 @@
-//! Scripts can be found, and the oldest ones are removed.
+//! Tests that stored scripts are found by their SHA1, and that the oldest EVAL scripts are evicted
+//! first.
 
 use super::*;
 use crate::testing::{Play, audit, records};

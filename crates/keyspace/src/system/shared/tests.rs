@@ -1,4 +1,5 @@
-//! A shard gets the root's users, functions and settings, and never goes back to older ones.
+//! Tests that a shard receives the root group's users, functions and settings, and never reverts to
+//! an older version of them.
 
 use quorate_api::functions::{Definition, Library, Policy};
 

@@ -1,4 +1,5 @@
-//! A staged command has the effect of the command itself, or none.
+//! Tests that a command whose result is staged (written in pieces) has either the same effect as
+//! the original command or no effect at all.
 
 use std::sync::Arc;
 

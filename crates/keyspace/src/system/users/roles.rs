@@ -1,4 +1,5 @@
-//! Roles, and whether etcd's authentication is enabled (`docs/decisions/0059`).
+//! Stores etcd's roles, and whether etcd authentication is enabled, as system records
+//! (`docs/decisions/0059`).
 //!
 //! ```text
 //! [01][24]       -> changed u64, narrowed u64, enabled u64

@@ -1,4 +1,4 @@
-//! Users are changed, deleted, and found again.
+//! Tests that users and roles can be updated and deleted, and that they persist across restarts.
 
 use quorate_api::acl::Known;
 

@@ -1,4 +1,5 @@
-//! Watches: which changes abort a transaction, which do not, and which may do it without need.
+//! Tests which changes abort a transaction that uses WATCH, which changes do not, and which may
+//! cause an unnecessary abort.
 
 use super::*;
 use crate::system::housekeep::Housekept;

@@ -1,4 +1,5 @@
-//! Single bits, and how many there are: SETBIT, GETBIT, BITCOUNT, BITPOS.
+//! Implements the commands that set, read, count and find bits: SETBIT, GETBIT, BITCOUNT and
+//! BITPOS.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! BITOP: a string made of others, bit by bit.
+//! Implements BITOP, which combines strings with a bitwise operation and stores the result.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Numbers of any width in a string: BITFIELD, BITFIELD_RO.
+//! Implements BITFIELD and BITFIELD_RO, which access integers of a specified bit width within a
+//! string.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! What the scripts that are compared with redis-server don't show: long strings, and what writes
-//! nothing.
+//! Tests bitmap behaviour that the comparison with redis-server does not cover, such as in-place
+//! updates of long strings and commands that must not write a record.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 

@@ -1,4 +1,4 @@
-//! Writes of hashes: HSET, HMSET, HSETNX, HDEL, HINCRBY, HINCRBYFLOAT.
+//! Implements the hash write commands HSET, HMSET, HSETNX, HDEL, HINCRBY and HINCRBYFLOAT.
 
 use quorate_api::{Args, CommandId, Kind, Reply};
 

@@ -1,4 +1,4 @@
-//! Hashes, for the commands on keys of any type.
+//! Provides the hash operations that generic commands such as DUMP and RESTORE require.
 
 use std::ops::ControlFlow;
 

@@ -1,16 +1,16 @@
-//! Fields of hashes that expire.
+//! Stores the expiry times of hash fields and removes expired fields.
 //!
-//! A hash with such fields is always stored as a large one, however few fields it has. Besides its
-//! elements, it has two records for each of these fields:
+//! A hash with expiring fields always uses the large representation, with one record per field,
+//! regardless of its size. Each expiring field has two additional records:
 //!
 //! ```text
 //! 03 | object u64 | 01 | expire ms u64 | hash u32 | field  -> empty           in the order of time
 //! 03 | object u64 | 02 | hash u32 | field                  -> expire ms u64
 //! ```
 //!
-//! The head of its key's record has the earliest of these times, and all such hashes are in space
-//! 06, sorted by it. An expired field no longer exists for clients. Housekeeping removes it, and
-//! also the key if it was the last field.
+//! The header of the key's record contains the earliest expiry time of any field, and space 06
+//! indexes all such hashes by that time. An expired field is invisible to clients. Housekeeping
+//! removes the field, and also removes the key if no fields remain.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

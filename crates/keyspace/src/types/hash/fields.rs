@@ -1,5 +1,5 @@
-//! Commands that read or set fields, and change their lifetime in the same step: HSETEX, HGETEX,
-//! HGETDEL.
+//! Implements HSETEX, HGETEX and HGETDEL, which set or read hash fields and, in the same step,
+//! change their expiry or delete them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

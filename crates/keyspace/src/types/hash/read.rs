@@ -1,4 +1,5 @@
-//! Reads of hashes: HGET, HMGET, HEXISTS, HSTRLEN, HLEN, HGETALL, HKEYS, HVALS, HSCAN, HRANDFIELD.
+//! Implements the hash read commands HGET, HMGET, HEXISTS, HSTRLEN, HLEN, HGETALL, HKEYS, HVALS,
+//! HSCAN and HRANDFIELD.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! Hashes as clients see them, small and large, and a model for both forms.
+//! Tests the replies of the hash commands, and compares small and large hashes with a reference
+//! model.
 
 use std::collections::BTreeMap;
 

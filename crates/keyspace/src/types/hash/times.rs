@@ -1,4 +1,5 @@
-//! HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT, HPERSIST, HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME.
+//! Implements the commands that set, remove or report the expiry of hash fields: HEXPIRE, HPEXPIRE,
+//! HEXPIREAT, HPEXPIREAT, HPERSIST, HTTL, HPTTL, HEXPIRETIME and HPEXPIRETIME.
 
 use std::ops::Range;
 

@@ -1,8 +1,8 @@
-//! How many different elements a sketch has seen, by Otmar Ertl's improved estimator (New
-//! cardinality estimation algorithms for HyperLogLog sketches, arXiv:1702.01284, algorithm 6).
+//! Estimates the number of distinct elements that were added to a HyperLogLog sketch.
 //!
-//! It uses only sums, products and square roots, which every machine rounds alike, so all replicas
-//! compute the same estimate.
+//! The module uses Otmar Ertl's improved estimator ("New cardinality estimation algorithms for
+//! HyperLogLog sketches", arXiv:1702.01284, algorithm 6). The estimator needs only basic arithmetic
+//! and square roots, which every CPU rounds identically, so all replicas compute the same estimate.
 
 use super::sketch::{HASH_BITS, REGISTERS, Registers};
 

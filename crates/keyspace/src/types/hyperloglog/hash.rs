@@ -1,4 +1,4 @@
-//! Hashes an element to a register, and to the value that it offers to that register.
+//! Hashes an element to a HyperLogLog register index and a candidate value for that register.
 
 use super::sketch::{HASH_BITS, REGISTERS};
 

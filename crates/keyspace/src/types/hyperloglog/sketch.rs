@@ -1,11 +1,12 @@
-//! The encoding of a sketch, which is the same as in Redis.
+//! Encodes and decodes HyperLogLog sketches in the same format as Redis.
 //!
 //! ```text
 //! "HYLL" [encoding u8] [0 0 0] [count u64, little-endian] [registers]
 //! ```
 //!
-//! The count is a cache. Its highest bit says that it is not valid, and Quorate always sets it.
-//! Dense registers (encoding 0) are numbers of 6 bits, lowest first. Sparse ones (1) are runs:
+//! The count field caches the cardinality. Its highest bit marks the cache as invalid, and Quorate
+//! always sets that bit. The dense encoding (0) stores each register in 6 bits, least significant
+//! bits first. The sparse encoding (1) stores runs of equal registers:
 //!
 //! ```text
 //! 00llllll            l + 1 registers that are 0

@@ -1,4 +1,4 @@
-//! Numbers and bytes as redis-server 7.0.15 has them.
+//! Tests that HyperLogLog estimates and encodings match the results of redis-server 7.0.15.
 
 use crate::testing::{Play, play};
 

@@ -1,6 +1,8 @@
-//! Writes of lists: LPUSH, RPUSH and their X forms, LPOP, RPOP, LSET, LINSERT, LREM, LTRIM, LMOVE,
-//! RPOPLPUSH, LMPOP, and BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP. A blocking command that finds no
-//! element returns nil here; other code does the waiting.
+//! Implements the list write commands.
+//!
+//! These are LPUSH, RPUSH, LPUSHX, RPUSHX, LPOP, RPOP, LSET, LINSERT, LREM, LTRIM, LMOVE, RPOPLPUSH
+//! and LMPOP, and the blocking commands BLPOP, BRPOP, BLMOVE, BRPOPLPUSH and BLMPOP. A blocking
+//! command that finds no element returns nil here, and the replica keeps the client waiting.
 
 use std::ops::{ControlFlow, Range};
 

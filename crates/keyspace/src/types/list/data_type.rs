@@ -1,4 +1,4 @@
-//! Lists, for the commands on keys of any type.
+//! Provides the list operations that generic commands such as DUMP and RESTORE require.
 
 use std::ops::ControlFlow;
 

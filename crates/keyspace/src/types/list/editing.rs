@@ -1,5 +1,5 @@
-//! A list during a write command. It is opened by its key and changed, and closing it writes the
-//! key's record once.
+//! Modifies a list during a write command. The handler opens the list, changes its elements, and
+//! closes it, which writes the key's record once.
 
 use std::ops::ControlFlow;
 

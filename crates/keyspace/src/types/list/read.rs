@@ -1,4 +1,4 @@
-//! Reads of lists: LLEN, LINDEX, LRANGE, LPOS.
+//! Implements the list read commands LLEN, LINDEX, LRANGE and LPOS.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Lists as clients see them, and a model for both forms.
+//! Tests the replies of the list commands, and compares small and large lists with a reference
+//! model.
 
 use std::collections::VecDeque;
 

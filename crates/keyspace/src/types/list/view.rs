@@ -1,4 +1,4 @@
-//! A list during a read command.
+//! Provides read access to the elements of a list, in both its small and its large representation.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Intersections, unions and differences: SINTER, SUNION, SDIFF, their STORE forms, SINTERCARD.
+//! Computes set intersections, unions and differences for SINTER, SUNION, SDIFF, their STORE
+//! variants and SINTERCARD.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! Writes of sets: SADD, SREM, SMOVE, SPOP.
+//! Implements the set write commands SADD, SREM, SMOVE and SPOP.
 
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;

@@ -1,4 +1,4 @@
-//! Sets, for the commands on keys of any type.
+//! Provides the set operations that generic commands such as DUMP and RESTORE require.
 
 use std::ops::ControlFlow;
 

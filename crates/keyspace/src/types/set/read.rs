@@ -1,4 +1,4 @@
-//! Reads of sets: SISMEMBER, SMISMEMBER, SCARD, SMEMBERS, SRANDMEMBER, SSCAN.
+//! Implements the set read commands SISMEMBER, SMISMEMBER, SCARD, SMEMBERS, SRANDMEMBER and SSCAN.
 
 use std::ops::ControlFlow;
 

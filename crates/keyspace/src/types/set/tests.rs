@@ -1,4 +1,4 @@
-//! Sets as clients see them, and a model for both forms.
+//! Tests the replies of the set commands, and compares small and large sets with a reference model.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Writes of sorted sets: ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE, ZREMRANGEBYLEX,
-//! ZPOPMIN, ZPOPMAX, ZMPOP, ZRANGESTORE.
+//! Implements the sorted set write commands ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE,
+//! ZREMRANGEBYLEX and ZRANGESTORE, and also ZPOPMIN, ZPOPMAX, ZMPOP and their blocking variants.
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 

@@ -1,5 +1,5 @@
-//! Combines several sorted sets: ZUNION, ZINTER, ZDIFF, ZINTERCARD, ZUNIONSTORE, ZINTERSTORE,
-//! ZDIFFSTORE.
+//! Computes unions, intersections and differences of sorted sets for ZUNION, ZINTER, ZDIFF, their
+//! STORE variants and ZINTERCARD.
 
 use std::ops::ControlFlow;
 

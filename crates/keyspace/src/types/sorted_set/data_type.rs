@@ -1,4 +1,4 @@
-//! Sorted sets, for the commands on keys of any type.
+//! Provides the sorted set operations that generic commands such as DUMP and RESTORE require.
 
 use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Field, Piece};

@@ -1,4 +1,5 @@
-//! Changes the [order](super::order) of a large sorted set, and keeps its fences up to date.
+//! Updates the [score index](super::order) of a large sorted set, including its *fences*: the
+//! records that count the members in each range of the index.
 
 use std::ops::ControlFlow;
 

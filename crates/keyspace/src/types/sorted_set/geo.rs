@@ -1,5 +1,5 @@
-//! Geospatial commands. A place on the earth is a member of a sorted set whose score encodes its
-//! coordinates.
+//! Implements the geospatial commands. A location is stored as a sorted set member whose score
+//! encodes the coordinates.
 
 mod area;
 mod point;

@@ -1,8 +1,10 @@
-//! The fences of one sorted set during one command.
+//! Caches the *fences* of a large sorted set for the duration of one command. A fence is a record
+//! that counts the members in one range of the score index.
 //!
-//! Each member that is added or removed must find its fence. On disk that search asks every run of
-//! tables, and takes far longer than the member's own writes. So a command that has searched more
-//! often than there are fences reads them all, and searches its copy from then on.
+//! Adding or removing a member requires a search for its fence. In the disk engine, that search
+//! consults every sorted run of tables and takes much longer than writing the member. Once a
+//! command has performed more searches than there are fences, it therefore loads all fences and
+//! searches the in-memory copy instead.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};

@@ -1,4 +1,4 @@
-//! A sorted set during a write command.
+//! Adds, updates and removes the members of a sorted set during a write command.
 
 use quorate_api::{CommandId, Kind};
 use quorate_engine::EngineError;

@@ -1,19 +1,23 @@
-//! The order of a large sorted set: each member has a record, sorted by score and then by name; and
-//! there are "fences" that count members.
+//! Defines and reads the score index of a large sorted set. The index has one record per member,
+//! ordered by score and then by name, and *fence* records that count members.
 //!
 //! ```text
 //! 03 | object u64 | 01         | ordered score u64 | member  -> empty
 //! 03 | object u64 | 02 + level | where a stretch begins      -> members in it u64
 //! ```
 //!
-//! A *place* in the order is the part of the key after the tag: a score and a name, or a prefix of
-//! these, which comes before all places that start with it. Fences divide the order into stretches.
-//! To find a rank, it is enough to add up fences and go through one stretch, instead of passing all
-//! earlier members. The first stretch begins at the empty place. Up to [`STRETCH_MAX`] members
-//! there is one stretch, without a fence.
+//! A *place* is a position in the index, expressed as the part of a record's key after the tag. It
+//! consists of a score and a name, or of a prefix of those bytes, which sorts before all places
+//! that start with the prefix.
 //!
-//! Where there are many fences, those of the next level count several stretches together, as the
-//! inner nodes of a B-tree do. Each is at the place of a fence of the level below.
+//! Fences divide the index into ranges called *stretches*, and each fence stores the number of
+//! members in its stretch. Computing a rank therefore only requires summing fences and scanning one
+//! stretch, instead of scanning all preceding members. The first stretch begins at the empty place.
+//! A set with up to [`STRETCH_MAX`] members has a single stretch and no fence.
+//!
+//! When a level has many fences, each fence of the next level counts several stretches together,
+//! like an inner node of a B-tree. Every such fence is at the same place as a fence of the level
+//! below.
 
 use std::ops::ControlFlow;
 

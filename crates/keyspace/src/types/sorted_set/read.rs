@@ -1,5 +1,5 @@
-//! Reads of sorted sets: ZSCORE, ZMSCORE, ZCARD, ZRANK, ZREVRANK, ZCOUNT, ZLEXCOUNT, ZRANGE and
-//! similar commands, ZRANDMEMBER, ZSCAN.
+//! Implements the sorted set read commands ZSCORE, ZMSCORE, ZCARD, ZRANK, ZREVRANK, ZCOUNT,
+//! ZLEXCOUNT, ZRANDMEMBER, ZSCAN, and ZRANGE with its variants.
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply, double};
 use quorate_engine::EngineError;

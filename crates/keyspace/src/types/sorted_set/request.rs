@@ -1,4 +1,4 @@
-//! The arguments of ZRANGE and similar commands: which members they select.
+//! Parses the arguments of ZRANGE and similar commands, and resolves them to a range of members.
 
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;

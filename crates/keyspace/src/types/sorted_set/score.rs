@@ -1,4 +1,5 @@
-//! Scores: parsed as Redis parses them, and encoded so that their bytes sort in numeric order.
+//! Parses sorted set scores as Redis does, and encodes them so that their bytes sort in numeric
+//! order.
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;

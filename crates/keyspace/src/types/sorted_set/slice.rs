@@ -1,4 +1,4 @@
-//! Consecutive members of a small or large sorted set.
+//! Iterates over and counts a range of consecutive members in a small or large sorted set.
 
 use std::ops::ControlFlow;
 

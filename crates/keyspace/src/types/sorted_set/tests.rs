@@ -1,4 +1,5 @@
-//! Sorted sets as clients see them, small and large, and a model for both forms.
+//! Tests the replies of the sorted set commands, and compares small and large sorted sets with a
+//! reference model.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! XADD, XTRIM, XDEL, XSETID.
+//! Implements the stream write commands XADD, XTRIM, XDEL and XSETID.
 
 use quorate_api::{Args, Reply, stream_fields};
 

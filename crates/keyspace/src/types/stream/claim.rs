@@ -1,4 +1,4 @@
-//! XCLAIM, XAUTOCLAIM: pending entries of one consumer are given to another one.
+//! Implements XCLAIM and XAUTOCLAIM, which transfer pending entries from one consumer to another.
 
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;

@@ -1,4 +1,5 @@
-//! A whole stream as a list of words, for DUMP and RESTORE:
+//! Converts an entire stream to and from a list of byte strings, called words, for DUMP and
+//! RESTORE.
 //!
 //! ```text
 //! last ID | highest deleted ID | entries added u64                 the first word
@@ -8,8 +9,8 @@
 //! 03 | ID | delivered ms u64 | how often u64                       what is pending for the consumer before it
 //! ```
 //!
-//! If a number is not known, or something has never happened, all bits are set. In a piece of a
-//! stream the first word may be empty.
+//! A number with all bits set represents an unknown value or an event that has never occurred. When
+//! a stream is restored in several pieces, the first word of a piece may be empty.
 
 use quorate_api::{Args, Reply, stream_fields};
 use quorate_engine::EngineError;

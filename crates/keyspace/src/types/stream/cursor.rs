@@ -1,4 +1,5 @@
-//! A stream in pieces, for an RDB file.
+//! Reads the entries and consumer groups of a stream in successive pieces, for export to an RDB
+//! file.
 
 use std::ops::ControlFlow;
 

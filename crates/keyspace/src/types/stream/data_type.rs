@@ -1,4 +1,4 @@
-//! Streams, for the commands on keys of any type.
+//! Provides the stream operations that generic commands such as DUMP and RESTORE require.
 
 use quorate_rdb::{self as rdb};
 

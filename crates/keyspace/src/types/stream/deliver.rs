@@ -1,4 +1,5 @@
-//! XREADGROUP, XACK.
+//! Implements XREADGROUP, which delivers stream entries to a consumer, and XACK, which acknowledges
+//! them.
 
 use quorate_api::{Args, Reply, ReplyError};
 use quorate_engine::EngineError;

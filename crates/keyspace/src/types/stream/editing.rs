@@ -1,5 +1,5 @@
-//! A stream during a write command. It is opened by its key and changed, and closing it writes the
-//! key's record once.
+//! Modifies a stream during a write command. The handler opens the stream, changes it, and closes
+//! it, which writes the key's record once.
 
 use std::ops::ControlFlow;
 

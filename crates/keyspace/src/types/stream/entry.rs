@@ -1,5 +1,5 @@
-//! An entry of a stream, and its reply. A short field takes many times more memory in a reply than
-//! in its record, so fields are counted as replies are made.
+//! Converts stream entries to replies. A short field needs many times more memory in a reply than
+//! in storage, so each field is counted against the command's limits while the reply is built.
 
 use bytes::Bytes;
 use quorate_api::{Reply, stream_fields};

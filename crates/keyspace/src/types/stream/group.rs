@@ -1,5 +1,5 @@
-//! Groups of consumers, and their pending entries: those that were delivered but not yet
-//! acknowledged.
+//! Defines and reads the records of consumer groups, their consumers and their pending entries. An
+//! entry is pending if it has been delivered but not yet acknowledged.
 //!
 //! ```text
 //! 03 | object u64 | 01 | name                 -> group u32 | last delivered ID | entries read u64 | pending u64 | consumers u32
@@ -10,8 +10,9 @@
 //! 03 | object u64 | 06 | consumer u32 | ID    -> empty
 //! ```
 //!
-//! If a number is not known, or something has never happened, all bits are set. The numbers of
-//! groups and consumers are never used again, because records of removed ones are deleted later.
+//! A number with all bits set represents an unknown value or an event that has never occurred. The
+//! numeric IDs of groups and consumers are never reused, because the records of a removed group or
+//! consumer are deleted lazily.
 
 use std::ops::ControlFlow;
 

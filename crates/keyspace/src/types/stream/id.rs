@@ -1,5 +1,5 @@
-//! The ID of an entry: a time in Unix milliseconds, and a number among those of the same
-//! millisecond.
+//! Parses and encodes stream entry IDs and ID ranges. An ID consists of a Unix time in milliseconds
+//! and a sequence number within that millisecond.
 
 use quorate_api::Reply;
 

@@ -1,4 +1,4 @@
-//! XINFO.
+//! Implements XINFO, which reports on a stream, its consumer groups and their consumers.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! How many entries a group has not read yet, as exactly as possible without counting them.
+//! Computes the lag of a consumer group, which is the number of entries that the group has not yet
+//! read. The lag is derived from counters without scanning the stream, so it can be unknown.
 
 use super::group::Group;
 use super::id::StreamId;

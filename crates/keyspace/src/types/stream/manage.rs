@@ -1,4 +1,4 @@
-//! XGROUP.
+//! Implements XGROUP, which creates, modifies and deletes consumer groups and consumers.
 
 use quorate_api::command::arity_fits;
 use quorate_api::{Args, Reply, ReplyError};

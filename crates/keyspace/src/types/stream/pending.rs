@@ -1,4 +1,4 @@
-//! XPENDING.
+//! Implements XPENDING, which summarizes or lists the pending entries of a consumer group.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! How many entries a write reads at most, by its arguments: see [`crate::plan::memory_bound`].
+//! Derives from the arguments of a stream write command how many entries it can read at most.
+//! [`crate::plan::memory_bound`] uses this number to estimate the command's memory.
 
 use std::ops::ControlFlow;
 

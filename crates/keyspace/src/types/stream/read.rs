@@ -1,4 +1,4 @@
-//! XLEN, XRANGE, XREVRANGE, XREAD.
+//! Implements the stream read commands XLEN, XRANGE, XREVRANGE and XREAD.
 
 use quorate_api::{Args, CommandId, Kind, Reply};
 

@@ -1,5 +1,5 @@
-//! Removes entries with regard to the groups that still refer to them: XDELEX, XACKDEL, and the
-//! same options of XADD and XTRIM.
+//! Implements XDELEX, XACKDEL and the options KEEPREF, DELREF and ACKED, which XADD and XTRIM also
+//! accept. The options control the deletion of entries that consumer groups still reference.
 
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;

@@ -1,7 +1,8 @@
-//! XNACK: a consumer gives pending entries back, so that others can claim them at once.
+//! Implements XNACK, with which a consumer releases pending entries so that other consumers can
+//! claim them immediately.
 //!
-//! Every pending entry must have a consumer, even in a DUMP. So entries that were given back belong
-//! to the consumer with the empty name, and count as delivered at time 0.
+//! Every pending entry must have a consumer, even in a DUMP payload. Released entries are therefore
+//! assigned to the consumer with the empty name, with a delivery time of 0.
 
 use quorate_api::{Args, Reply};
 

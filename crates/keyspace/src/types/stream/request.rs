@@ -1,4 +1,4 @@
-//! The arguments of XREAD and XREADGROUP.
+//! Parses the arguments of XREAD and XREADGROUP.
 
 use std::time::Duration;
 

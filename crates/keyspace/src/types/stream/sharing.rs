@@ -1,5 +1,5 @@
-//! A group during a write command. It is opened by its name and changed, and closing it writes each
-//! of its records once.
+//! Modifies a consumer group during a write command. The handler opens the group by name, changes
+//! it, and closes it, which writes the records of the group and of the affected consumers once.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

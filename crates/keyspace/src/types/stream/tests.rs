@@ -1,4 +1,5 @@
-//! Streams as clients see them, and a model for both forms.
+//! Tests the replies of the stream and consumer group commands, and compares small and large
+//! streams with a reference model.
 
 use std::collections::BTreeMap;
 

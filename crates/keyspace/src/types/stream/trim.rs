@@ -1,4 +1,4 @@
-//! How XADD and XTRIM shorten a stream: MAXLEN, MINID.
+//! Parses and applies the MAXLEN and MINID options, with which XADD and XTRIM trim a stream.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! A stream during a read command.
+//! Provides read access to the entries and metadata of a stream, in both its small and its large
+//! representation.
 
 use std::ops::ControlFlow;
 

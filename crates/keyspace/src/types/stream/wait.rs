@@ -1,4 +1,5 @@
-//! What the replica must know about a stream to serve the clients that are blocked on it.
+//! Tells the replica which entries a blocked XREAD or XREADGROUP is waiting for, and how many
+//! entries are available to a consumer group.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Conditions on a string's value, and the commands that exist for them: DELEX, DELIFEQ, DIGEST.
+//! Evaluates the conditions IFEQ, IFNE, IFDEQ and IFDNE on a string's value, and implements the
+//! related commands DELEX, DELIFEQ and DIGEST.
 
 use quorate_api::{Args, Kind, Reply};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,4 +1,5 @@
-//! Strings as numbers: INCR, DECR, INCRBY, DECRBY, INCRBYFLOAT.
+//! Implements the commands that treat a string as a number: INCR, DECR, INCRBY, DECRBY and
+//! INCRBYFLOAT.
 
 use quorate_api::{Args, CommandId, Reply};
 

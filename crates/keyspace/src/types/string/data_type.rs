@@ -1,4 +1,4 @@
-//! Strings, for the commands on keys of any type.
+//! Provides the string operations that generic commands such as OBJECT and DUMP require.
 
 use quorate_api::Kind;
 use quorate_rdb::{self as rdb, Piece};

@@ -1,4 +1,4 @@
-//! Commands that return a string: GET, MGET, STRLEN, GETDEL, GETEX.
+//! Implements the commands that return a string or its length: GET, MGET, STRLEN, GETDEL and GETEX.
 
 use quorate_api::{Args, Kind, Reply};
 

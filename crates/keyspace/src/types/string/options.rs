@@ -1,4 +1,5 @@
-//! The options of SET, MSETEX and GETEX. This only checks which of them exclude each other.
+//! Parses the options of SET, MSETEX and GETEX. The parser rejects conflicting options, but does
+//! not validate their values.
 
 use quorate_api::{Args, Reply};
 

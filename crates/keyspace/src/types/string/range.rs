@@ -1,4 +1,5 @@
-//! Commands on a part of a string: APPEND, SETRANGE, GETRANGE, SUBSTR.
+//! Implements the commands that read or write part of a string: APPEND, SETRANGE, GETRANGE and
+//! SUBSTR.
 
 use quorate_api::{Args, Reply};
 use quorate_engine::Patch;

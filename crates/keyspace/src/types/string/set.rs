@@ -1,4 +1,5 @@
-//! Commands that set a string: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX, MSETEX.
+//! Implements the commands that set a string: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX and
+//! MSETEX.
 
 use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;

@@ -1,5 +1,5 @@
-//! Strings as in Redis 7; every table was compared with redis-server 7.0.15, if that has the
-//! command.
+//! Tests that the string commands behave as in Redis 7. The tables of expected replies were
+//! compared with redis-server 7.0.15 for all commands that it supports.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 

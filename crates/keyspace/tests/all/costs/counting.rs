@@ -1,4 +1,4 @@
-//! A memory engine that counts what is done with it.
+//! Wraps the memory engine to count the records and bytes that commands access.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! A keyspace with a value of each type, all of one size, on which cases are measured.
+//! Builds the keyspace on which command costs are measured. It contains a value of each data type,
+//! and all values have the same size.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,5 @@
-//! The stream of changes under every command of the table.
+//! Tests that the change stream reports every modification of a key, with a keyspace event, for all
+//! commands in the command table.
 
 use std::collections::{BTreeMap, BTreeSet};
 

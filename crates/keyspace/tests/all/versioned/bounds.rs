@@ -1,4 +1,5 @@
-//! Work and memory stay bounded, however many keys there are.
+//! Tests that commands on versioned keys use bounded work and memory, regardless of the number of
+//! keys.
 
 use quorate_api::versioned::{
     Import, ImportStep, KeyRange, KeyValue, Put, RangeRequest, RangeResponse, Request as _,

@@ -1,4 +1,5 @@
-//! What the model does not know: imports, recovery, and the neighbours of the versioned keys.
+//! Tests behaviour of versioned keys that the reference model does not cover, such as imports,
+//! recovery and isolation from the Redis keys.
 
 use quorate_api::Reply;
 use quorate_api::versioned::{

@@ -1,4 +1,5 @@
-//! etcd's rules in the simplest way: a copy of all keys for each revision.
+//! Implements a simple reference model of etcd's semantics, which keeps a full copy of all keys for
+//! each revision.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A keyspace that executes requests as a replica does.
+//! Provides a test harness that executes requests on a keyspace in the same way as a replica.
 
 use std::ops::ControlFlow;
 

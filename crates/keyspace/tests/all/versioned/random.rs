@@ -1,4 +1,5 @@
-//! Random requests get the model's responses from both engines.
+//! Tests that both engines return the same responses as the reference model for random requests on
+//! versioned keys.
 
 use bytes::Bytes;
 use quorate_api::Reply;

@@ -1,4 +1,4 @@
-//! A redis-server of our own, if this machine has one.
+//! Starts a private redis-server for comparison tests, if redis-server is installed.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "test code")]
 

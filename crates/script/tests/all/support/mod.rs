@@ -1,4 +1,4 @@
-//! A host with a few keys, and replies as text.
+//! Provides a mock `Host` with a few keys, and formats replies as text for test assertions.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "test code")]
 

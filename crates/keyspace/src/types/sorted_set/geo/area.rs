@@ -1,4 +1,5 @@
-//! What is searched: a circle or a rectangle on the earth, and the cells of the map that cover it.
+//! Represents the circle or rectangle of a geospatial search, and computes the geohash cells that
+//! cover it.
 
 use super::point::{Cell, Point, STEPS, degrees_of, meters_between};
 

@@ -1,10 +1,10 @@
-//! A place on the earth, and the score that encodes it.
+//! Converts between geographic coordinates and sorted set scores, and computes distances.
 //!
 //! Longitude and latitude are each divided into 2^26 steps, and the bits of the two step numbers
-//! are interleaved. So nearby places mostly have nearby scores.
+//! are interleaved. Nearby locations therefore usually have similar scores.
 //!
-//! Trigonometry comes from `libm`, whose results are the same on every machine. Otherwise
-//! GEOSEARCHSTORE could store different results on different replicas.
+//! The trigonometric functions come from `libm`, which returns identical results on every platform.
+//! Otherwise, GEOSEARCHSTORE could store different results on different replicas.
 
 use quorate_api::Reply;
 

@@ -1,4 +1,4 @@
-//! The arguments of GEOSEARCH and its kin.
+//! Parses the arguments of GEOSEARCH, GEORADIUS and their variants.
 
 use quorate_api::{Args, CommandId as Id, Reply};
 

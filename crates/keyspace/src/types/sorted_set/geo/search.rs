@@ -1,4 +1,5 @@
-//! Members near a place: GEOSEARCH, GEOSEARCHSTORE, GEORADIUS, GEORADIUSBYMEMBER.
+//! Finds the members within a geographic area for GEOSEARCH, GEOSEARCHSTORE, GEORADIUS and
+//! GEORADIUSBYMEMBER.
 
 use std::ops::ControlFlow;
 
