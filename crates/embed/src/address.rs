@@ -125,7 +125,7 @@ mod tests {
             ("a:7400 b:7400", "separate them with commas"),
             ("a:7400;b:7400", "separate them with commas"),
             ("127.0.0.1:24000,[::1]:24000", "separate them with commas"),
-            ("a:7400/", "leave out what follows a:7400"),
+            ("a:7400/", "remove the path after a:7400"),
             ("7400", "as in 127.0.0.1:7400"),
             ("::1", "in brackets"),
             ("fe80::1:7400", "in brackets"),
