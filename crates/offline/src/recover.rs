@@ -46,108 +46,111 @@ const JUMP: u64 = 1 << 30;
 /// Marks what was put aside.
 const BEFORE: &str = ".before-recovery-";
 
-/// Why a directory can't be recovered. Nothing in it was changed, but as far as the text says so.
+/// Why a data directory cannot be recovered. The directory is unchanged unless the message says
+/// otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// It is no member's, or in use.
+    /// The directory is not a member's data directory, or is in use.
     #[error(transparent)]
     Identity(#[from] identity::IdentityError),
-    /// It belongs to a node that is in no cluster.
+    /// The directory belongs to a node that has not joined a cluster.
     #[error("{0} belongs to a node that is in no cluster: there is nothing to recover")]
     NoMember(String),
-    /// What it holds can't be used.
+    /// The directory's contents are unusable.
     #[error("{0}. Recover another surviving node, or restore a backup")]
     Unusable(String),
-    /// The device failed.
+    /// A disk operation failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }
 
-/// What a survivor has.
+/// A summary of the data directory of a surviving node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survivor {
-    /// Its name.
+    /// The node's name.
     pub id: String,
-    /// The cluster it belongs to, in hexadecimal.
+    /// The ID of the node's cluster, in hexadecimal.
     pub cluster: String,
-    /// Its newest snapshot.
+    /// The log index of the node's newest snapshot.
     pub snapshot: u64,
-    /// The last entry that it knows to be committed.
+    /// The highest log index that the node knows to be committed.
     pub commit: u64,
-    /// Its last entry.
+    /// The index of the node's last log entry.
     pub last: u64,
-    /// That one's term.
+    /// The term of the node's last log entry.
     pub term: u64,
-    /// The leader's clock at the last entry that carried it, Unix milliseconds.
+    /// The most recent leader timestamp in the log, in Unix milliseconds.
     pub stamp_ms: u64,
     /// Keys in all databases.
     pub keys: u64,
-    /// The other members, as it knows them: name and address.
+    /// The name and address of every other member that the node knows.
     pub others: Vec<(String, String)>,
-    /// The end of its log was cut where more may have been acknowledged.
+    /// True if the end of the log is damaged, so acknowledged entries may be missing.
     pub in_doubt: bool,
-    /// A recovery was begun and not finished: it would be finished first.
+    /// True if an earlier recovery was interrupted. The next recovery completes it first.
     pub unfinished: bool,
-    /// The cluster that has taken the place of its own, if it has heard of one.
+    /// The cluster that has taken over from the node's cluster, if the node knows of a takeover.
     pub taken_over_by: Option<String>,
-    /// What it has of the shards, in their order. All else is then about the root.
+    /// A summary of each shard replica on the node, in shard order. In a sharded cluster, the other
+    /// fields describe the root group.
     pub shards: Vec<Self>,
-    /// In that list: the number of the shard.
+    /// The shard number, if this value is an element of `shards`.
     pub shard: u16,
-    /// The shards that must be copied from other machines first, each with the reason.
+    /// The shards that must be copied from other nodes before recovery, each with the reason.
     pub missing: Vec<(u16, String)>,
-    /// What becomes of a split that was under way.
+    /// Explains how recovery will handle a shard split that was in progress.
     pub notes: Vec<String>,
 }
 
-/// What a recovery has made.
+/// Describes the cluster that a recovery has created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NewCluster {
-    /// Its id, in hexadecimal.
+    /// The ID of the new cluster, in hexadecimal.
     pub cluster: String,
-    /// The index from which it goes on.
+    /// The log index at which the new cluster starts.
     pub index: u64,
-    /// Where the old log and snapshots are. Those of a shard are in its own directory.
+    /// The paths at which the old log and snapshots were preserved. A shard's old files are in that
+    /// shard's directory.
     pub kept: Vec<PathBuf>,
-    /// The addresses at which it stops the members of the old cluster; none after a plain recovery.
+    /// The addresses of the old cluster's members, which the new cluster will stop. Empty unless
+    /// the recovery was a takeover.
     pub stops: Vec<String>,
-    /// Its shards; 0 if it has none.
+    /// The number of shards, or 0 if the cluster is unsharded.
     pub shards: u16,
 }
 
-/// How far a look or a recovery is.
+/// A progress report from [`look`] or from a recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Bytes of the snapshot that were read; a state that lies in an engine's own files is not read
-    /// at this point.
+    /// The snapshot is being read. Data in the disk engine's own files is not read in this step.
     Load {
-        /// So far.
+        /// The number of bytes read so far.
         bytes: u64,
-        /// In all.
+        /// The total number of bytes to read.
         of: u64,
     },
-    /// Entries of the log that were applied to it.
+    /// Log entries are being applied on top of the snapshot.
     Replay {
-        /// So far.
+        /// The number of entries applied so far.
         entries: u64,
-        /// In all.
+        /// The total number of entries to apply.
         of: u64,
     },
-    /// Records of the state that were read and found whole.
+    /// The stored records are being read and verified.
     Check {
-        /// So far.
+        /// The number of records verified so far.
         records: u64,
     },
-    /// Bytes of the new state that were written.
+    /// The new cluster's state is being written.
     Write {
-        /// So far.
+        /// The number of bytes written so far.
         bytes: u64,
     },
 }
 
-/// Is told how far it is, often.
+/// A callback that receives frequent progress reports.
 pub type Tell<'a> = &'a mut dyn FnMut(Step);
 
 /// A survivor's state.
@@ -165,10 +168,10 @@ fn unusable(error: impl std::fmt::Display) -> RecoverError {
     RecoverError::Unusable(error.to_string())
 }
 
-/// Finds out what there is in `dir`, and changes nothing.
+/// Inspects the data directory `dir` without modifying it.
 ///
 /// # Errors
-/// [`RecoverError`].
+/// Fails if the directory is in use, unreadable or not recoverable.
 pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
     shards::refuse_directory_of_shard(env, dir)?;
     let (unfinished, stored) = stored(env, dir, tell)?;
@@ -177,19 +180,20 @@ pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverEr
     if unfinished { Ok(survivor) } else { shards::look(env, dir, (&stored, survivor), tell) }
 }
 
-/// Makes a cluster of one of what is in `dir`.
+/// Creates a new single-node cluster from the data in `dir`.
 ///
 /// # Errors
-/// [`RecoverError`]; after a failing device the same may be tried again.
+/// See [`RecoverError`]. You can retry the recovery after an I/O error.
 pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
     recover_as(env, dir, Options::default(), tell).await
 }
 
-/// As [`recover`], and the new cluster stops the old one for good, whenever it reaches a member.
+/// Recovers like [`recover`]. In addition, the new cluster permanently stops the old cluster as
+/// soon as it can reach an old member.
 ///
 /// # Errors
-/// [`RecoverError`]; after a failing device the same may be tried again. A plain recovery that was
-/// interrupted is finished as such, which [`NewCluster::stops`] shows.
+/// See [`RecoverError`]. You can retry after an I/O error. An interrupted [`recover`] is completed
+/// without a takeover, in which case [`NewCluster::stops`] is empty.
 pub async fn take_over(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
     recover_as(env, dir, Options { takes_over: true, ..Options::default() }, tell).await
 }
@@ -198,17 +202,17 @@ pub async fn take_over(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewClust
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
-    /// As [`take_over`].
+    /// Whether the new cluster stops the old cluster, as with [`take_over`].
     pub takes_over: bool,
-    /// The new node has the disk engine, whichever the survivor had. One shard at a time is in
-    /// memory.
+    /// Whether the recovered node uses the disk engine regardless of its previous engine. Only one
+    /// shard at a time is then loaded into memory.
     pub to_disk: bool,
 }
 
-/// As [`recover`] or [`take_over`].
+/// Performs [`recover`] or [`take_over`], as specified by the [`Options`].
 ///
 /// # Errors
-/// As for those.
+/// Fails for the same reasons as [`recover`] and [`take_over`].
 pub async fn recover_as(
     env: &Env,
     dir: &Path,

@@ -139,7 +139,7 @@ fn of_this_machine() -> Result<RootCertStore, TlsError> {
     if roots.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(roots) }
 }
 
-/// A net whose connections are secured.
+/// A network that uses TLS for outgoing connections.
 pub struct Secured {
     net: Arc<dyn Net>,
     connector: Connector,

@@ -21,17 +21,18 @@ use crate::watched::Contents;
 use crate::x509::Fields;
 use crate::{names, pem, verifier};
 
-/// The certificates that clients need.
+/// The configuration for verifying client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Clients {
-    /// The CAs that sign their certificates.
+    /// The file with the CAs that sign client certificates.
     pub authorities: PathBuf,
     /// Whether clients without a certificate are accepted, too.
     pub optional: bool,
-    /// Lists of certificates that were revoked.
+    /// The file with certificate revocation lists (CRLs).
     pub revoked: Option<PathBuf>,
-    /// The field whose name logs a client in as that user; `None`: certificates log nobody in.
+    /// The certificate field that contains the client's user name. With `None`, a certificate does
+    /// not log the client in.
     pub user: Option<UserField>,
 }
 
@@ -42,19 +43,20 @@ impl Clients {
     }
 }
 
-/// The files of a server. While it runs, it checks them and uses their new contents.
+/// A server's certificate files. A running server reloads the files when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Files {
     /// The certificates of the server. It uses the one with the name that the client asks for, or
     /// the first one if none matches.
     pub pairs: Vec<Pair>,
-    /// `None`: clients need no certificate.
+    /// How client certificates are verified, or `None` if clients need no certificate.
     pub clients: Option<Clients>,
 }
 
 impl Files {
-    /// These certificates, for clients that need none themselves.
+    /// Creates a configuration with these server certificates that does not require client
+    /// certificates.
     pub fn new(pairs: impl IntoIterator<Item = Pair>) -> Self {
         Self { pairs: pairs.into_iter().collect(), clients: None }
     }

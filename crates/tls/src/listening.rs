@@ -22,9 +22,9 @@ use crate::watched::Renewal;
 /// prove that they know the cluster's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plain {
-    /// They are served as usual.
+    /// Plaintext clients are served normally.
     Allowed,
-    /// They are told to use TLS.
+    /// Plaintext clients receive an error that tells them to use TLS.
     Refused,
 }
 
@@ -32,11 +32,11 @@ pub enum Plain {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Tls {
-    /// Its certificates, and the certificates that clients need.
+    /// The server's certificates and the configuration for verifying client certificates.
     pub files: Files,
     /// What to do with clients without TLS.
     pub plain: Plain,
-    /// Makes the server check its files at once.
+    /// A handle that makes the server check its certificate files for changes immediately.
     pub renewal: Renewal,
 }
 
@@ -46,15 +46,16 @@ impl Tls {
         Self { files, plain: Plain::Refused, renewal: Renewal::default() }
     }
 
-    /// True if no client gets in without a certificate.
+    /// Returns true if every client must present a certificate.
     pub fn demands_certificates(&self) -> bool {
         self.plain == Plain::Refused && self.files.clients.as_ref().is_some_and(|it| !it.optional)
     }
 
-    /// Returns `env` with listeners that accept TLS. A task in it renews their certificates.
+    /// Returns a copy of `env` whose listeners accept TLS, and starts a task that reloads changed
+    /// certificates.
     ///
     /// # Errors
-    /// [`TlsError`].
+    /// Fails if a certificate or key file is unreadable or invalid.
     pub fn secure(self, env: &Env) -> Result<Env, TlsError> {
         let Self { files, plain, renewal } = self;
         let (acceptor, watched) = Acceptor::new(env, files)?;

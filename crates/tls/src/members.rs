@@ -36,19 +36,20 @@ const BINDING: &[u8] = b"EXPORTER-Channel-Binding";
 /// `rustls` wants a name for each server. This one is neither sent nor checked.
 const NAME: &str = "member";
 
-/// The files of a member that shows a certificate to other members.
+/// The certificate files for TLS between cluster members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberFiles {
-    /// Its certificate, for connections that it opens and accepts.
+    /// The certificate that this member presents on outgoing and incoming connections.
     pub pair: Pair,
-    /// Other members must show a certificate that one of these CAs has signed. With `None`
-    /// they need none. So all members can get certificates before the first one requires them.
+    /// The CAs that must have signed the other members' certificates. With `None`, no certificate
+    /// is required, which lets you deploy certificates to all members before enforcing them.
     pub authorities: Option<PathBuf>,
 }
 
 impl MemberFiles {
-    /// Shows this certificate, and requires none.
+    /// Creates a configuration that presents `pair` and does not require certificates from other
+    /// members.
     pub fn new(pair: Pair) -> Self {
         Self { pair, authorities: None }
     }
@@ -91,19 +92,20 @@ impl std::fmt::Debug for Members {
 }
 
 impl Members {
-    /// Shows a new key, which exists only in memory.
+    /// Generates a new key to present to other members. The key exists only in memory.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub fn new(env: &Env) -> io::Result<Self> {
         let roles = Arc::new(with_new_key().map_err(failed)?);
         Ok(Self::with_roles(env, shared(roles)))
     }
 
-    /// Shows the certificate in `files`. [`Watched::renew`] will then watch them.
+    /// Loads the certificate to present to other members from `files`. Run [`Watched::renew`] to
+    /// reload the files when they change.
     ///
     /// # Errors
-    /// [`TlsError`].
+    /// Fails if a certificate or key file is unreadable or invalid.
     pub fn with_files(env: &Env, files: MemberFiles) -> Result<(Self, Watched), TlsError> {
         let MemberFiles { pair: Pair { certificate, key }, authorities } = files.clone();
         let paths = [certificate, key].into_iter().chain(authorities).collect();

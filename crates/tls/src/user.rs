@@ -25,7 +25,7 @@ pub enum UserField {
     CommonName,
     /// A DNS name among the subject's alternative names.
     Dns,
-    /// A URI among them, such as a SPIFFE ID.
+    /// A URI among the subject's alternative names, such as a SPIFFE ID.
     Uri,
 }
 

@@ -19,7 +19,8 @@ use crate::pem::read;
 /// replace a link, and file system events do not report that.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Makes a server check its files at once, from any thread. Clones reach the same server.
+/// A handle that makes a server check its certificate files for changes immediately. It works on
+/// any thread, and clones refer to the same server.
 #[derive(Clone, Debug, Default)]
 pub struct Renewal(watch::Sender<()>);
 
@@ -42,7 +43,7 @@ impl Contents {
 
 type TakeOver = Arc<dyn Fn(&Contents) -> Result<(), TlsError> + Send + Sync>;
 
-/// Files, their contents when they were last read, and what to do with new contents.
+/// A set of certificate files that are reloaded when their contents change.
 pub struct Watched {
     paths: Vec<PathBuf>,
     contents: Contents,
@@ -73,8 +74,8 @@ impl Watched {
         Ok((current, Self { paths, contents, take_over: Arc::new(take_over) }))
     }
 
-    /// Watches the files for ever, and uses their new contents. If these are wrong, or only some
-    /// files have been replaced yet, the old certificates stay in use.
+    /// Monitors the files indefinitely, and reloads them when they change. If the new contents are
+    /// invalid, or only some files have been replaced, the old certificates stay in use.
     pub async fn renew(self, env: Env, renewal: Renewal) {
         let Self { paths, mut contents, take_over } = self;
         // Not on the thread of the handshakes, because a file system can hang.
