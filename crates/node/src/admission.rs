@@ -139,7 +139,10 @@ impl Admission for PeerAdmission {
         let is_another_node = reason == NOT_THAT_NODE || reason.starts_with(ANOTHER_MEMBER);
         let trouble = match driver.replica.members().get(by) {
             Some(member) if is_another_node => {
-                format!("no leader is known; another node answers at {}'s address", member.name)
+                format!(
+                    "no leader is known; a different node is listening at {}'s address",
+                    member.name
+                )
             }
             Some(_) | None => format!("another member refuses this node: {reason}"),
         };
@@ -231,13 +234,12 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
             Err(DialError::Refused(reason)) => parse_refusal(reason),
             // The leader may have received the join request, so the outcome is unknown. Retrying is
             // safe.
-            Err(error) => Err(Error::unknown(format!("the leader at {addr}: {error}"))),
+            Err(error) => {
+                Err(Error::unknown(format!("the request to the leader at {addr} failed: {error}")))
+            }
         };
     }
     answer.await.unwrap_or_else(|_| {
-        Err(Error::unknown(
-            "the request was lost; check the members, \
-        and retry",
-        ))
+        Err(Error::unknown("the request was lost; check the member list and retry"))
     })
 }

@@ -258,7 +258,7 @@ impl Archive {
 
     /// Returns the reason why this member's current upload has stalled or its last upload failed.
     fn failure(&self, now: Mono) -> Option<&str> {
-        let stalled = self.is_stalled(now).then_some("the destination does not respond");
+        let stalled = self.is_stalled(now).then_some("the backup location does not respond");
         stalled.or_else(|| Some(self.state.failed.as_ref()?.why.as_str()))
     }
 

@@ -159,21 +159,23 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         others.iter().filter(is_bootstrapping).map(|peer| &peer.info).collect();
     if let Some(other) = initial_members.iter().find(|info| info.expect != nodes as u64) {
         return Step::Wait(format!(
-            "{} expects {} nodes, this node {nodes}: give all the same bootstrap-expect",
+            "{} expects {} nodes, but this node expects {nodes}: set bootstrap-expect to the same \
+             value on all nodes",
             other.name, other.expect
         ));
     }
     let shards = own.sharding.shards();
     if let Some(other) = initial_members.iter().find(|info| info.sharding.shards() != shards) {
         return Step::Wait(format!(
-            "{} is started with {} shards, this node with {shards}: give all the same number",
+            "{} is configured with {} shards, but this node with {shards}: configure the same \
+             number on all nodes",
             other.name,
             other.sharding.shards()
         ));
     }
     if let Some(duplicate) = initial_members.iter().find(|info| info.name == own.name) {
         return Step::Wait(format!(
-            "the node at {} is called {:?} as well: give each node an id of its own",
+            "the node at {} has the same id as this node, {:?}: give each node a unique id",
             duplicate.peer_addr, own.name
         ));
     }
@@ -184,11 +186,9 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         names.sort_unstable();
         let names = names.join(", ");
         return Step::Wait(if count < nodes {
-            format!("{count} of {nodes} nodes are there: {names}")
+            format!("{count} of {nodes} nodes found: {names}")
         } else {
-            format!(
-                "{count} nodes are there ({names}), but {nodes} are expected: stop the extra nodes"
-            )
+            format!("{count} nodes found ({names}), but {nodes} are expected: stop the extra nodes")
         });
     }
     let all = [&initial_members[..], &[own]].concat();
@@ -238,10 +238,10 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
 
 fn conflicting_pledge_message(name: &str) -> String {
     format!(
-        "this node and {name} have agreed to bootstrap a cluster with other nodes than they see \
-         now: a data directory was lost or replaced meanwhile. If no cluster has started, stop the \
-         nodes that wait, empty their data directories (there is no data in them) and start them \
-         again; if one has, empty those of the nodes that wait, and start these"
+        "this node and {name} have agreed to bootstrap a cluster, but the set of nodes has changed \
+         since then: a data directory was lost or replaced. If no cluster has started, stop the \
+         waiting nodes, empty their data directories (which contain no data yet) and start them \
+         again. If a cluster has started, empty and restart only the nodes that are still waiting"
     )
 }
 

@@ -224,8 +224,8 @@ impl Compaction {
         figures.begin(
             "versioned_compactions_total",
             Kind::Counter,
-            "Compactions that this node has begun as the leader: for history-time, for \
-             history-size, or because memory or disk had too little space.",
+            "History compactions that this node has completed as the leader, by cause: \
+             history-time, history-size, or insufficient memory or disk space.",
         );
         for ((_, name), count) in CAUSES.iter().zip(self.counts) {
             figures.labelled(&[("cause", name)], count);

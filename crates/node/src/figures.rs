@@ -48,7 +48,7 @@ impl Node {
 
 fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     let Driver { replica, volume, health, local, .. } = driver;
-    figures.histogram(FSYNC, "Time of an fsync of the log.", &durations.fsync);
+    figures.histogram(FSYNC, "Duration of an fsync of the Raft log.", &durations.fsync);
     figures.histogram(
         COMMIT,
         "Time from proposing or forwarding a batch of writes until it is applied on this node.",
@@ -56,10 +56,14 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     );
     figures.histogram(
         APPLY,
-        "Time for which applying an entry held the node's main thread.",
+        "Time that the node's main thread spent applying a log entry.",
         &durations.apply,
     );
-    figures.begin(ROUND_TRIP, Kind::Histogram, "Time until a member answers, once a second.");
+    figures.begin(
+        ROUND_TRIP,
+        Kind::Histogram,
+        "Round-trip time to the member, measured once per second.",
+    );
     for (node, member) in replica.members().iter() {
         if let Some(histogram) = health.round_trips.by_member.get(&node) {
             figures.durations(&[("member", &member.name)], histogram);
@@ -73,8 +77,8 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     );
     figures.gauge_if_known(
         "last_backup_timestamp_seconds",
-        "When this node last sent a client a whole backup since its start, or began the last good \
-         scheduled one, as Unix time.",
+        "Unix time of this node's latest backup: when it last sent a complete backup to a client \
+         (since startup), or when it started the last successful scheduled backup.",
         driver.backed_up_ms.max(scheduled_ms(driver)).map(|ms| ms / 1000),
     );
     versioned(driver, figures);
@@ -83,15 +87,23 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
 
 fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mut Figures) {
     let state = replica.keyspace().versioned();
-    figures.gauge("versioned_keys", "Versioned keys.", state.keys);
-    figures.gauge("versioned_revision", "Their revision on this node.", state.revision);
+    figures.gauge("versioned_keys", "Number of versioned keys.", state.keys);
+    figures.gauge(
+        "versioned_revision",
+        "Current revision of the versioned keys on this node.",
+        state.revision,
+    );
     figures.gauge(
         "versioned_compacted_revision",
         "The oldest revision that can be read and watched.",
         state.compacted,
     );
-    figures.gauge("versioned_leases", "Leases of versioned keys.", state.leases);
-    figures.gauge("versioned_history_bytes", "Size of their history.", state.history_bytes);
+    figures.gauge("versioned_leases", "Number of leases for versioned keys.", state.leases);
+    figures.gauge(
+        "versioned_history_bytes",
+        "Size of the history of versioned keys.",
+        state.history_bytes,
+    );
     compaction.describe(figures);
     watchers.describe(figures);
 }
@@ -113,7 +125,8 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
     figures.begin(
         CLOCK_AHEAD,
         Kind::Gauge,
-        "By how much the member's wall clock is ahead of this node's, less the time of a message.",
+        "How far the member's wall clock is ahead of this node's clock, minus the one-way network \
+         delay.",
     );
     for (labels, ahead_ms, _) in &heard {
         let sign = if *ahead_ms < 0 { "-" } else { "" };
@@ -123,29 +136,34 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
     figures.begin(
         DISK_DELAY,
         Kind::Gauge,
-        "The member's slowest write of its log in the last seconds; 3600 if its disk is full.",
+        "Duration of the member's slowest log write in the last few seconds; 3600 if its disk is \
+         full.",
     );
     heard.iter().for_each(|(labels, _, delay)| figures.labelled(labels, seconds(*delay)));
 }
 
 fn process(usage: Option<&Usage>, figures: &mut Figures) {
-    figures.begin("process_cpu_seconds_total", Kind::Counter, "Processor time of the process.");
+    figures.begin(
+        "process_cpu_seconds_total",
+        Kind::Counter,
+        "User and system CPU time used by the process.",
+    );
     if let Some(usage) = usage {
         figures.labelled(&[], seconds(usage.cpu.user + usage.cpu.system));
     }
     figures.gauge_if_known(
         "process_resident_memory_bytes",
-        "Memory that the process has.",
+        "Resident memory size of the process.",
         usage.map(|usage| usage.resident_bytes),
     );
     figures.gauge_if_known(
         "process_open_fds",
-        "Open files and connections. Linux reports this from version 6.2 on.",
+        "Open file descriptors, including connections. Requires Linux 6.2 or later.",
         usage.and_then(|usage| usage.open_files),
     );
     figures.gauge_if_known(
         "process_max_fds",
-        "The limit for those.",
+        "Maximum number of open file descriptors.",
         usage.and_then(|usage| usage.open_files_max),
     );
 }

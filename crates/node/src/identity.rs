@@ -98,29 +98,31 @@ pub enum IdentityError {
     },
     /// Another process has locked the data directory.
     #[error(
-        "data directory {dir} is in use by another process; stop that one first, or give this node \
-         a directory of its own"
+        "data directory {dir} is in use by another process; stop that process first, or use a \
+         different directory for this node"
     )]
     Locked {
         /// The directory.
         dir: String,
     },
     /// The path is not a directory.
-    #[error("{dir} is a file; give a directory, or the name of a new one")]
+    #[error("{dir} is a file; specify an existing or new directory as the data directory")]
     File {
         /// The path that was given.
         dir: String,
     },
     /// The directory is neither empty nor a Quorate data directory.
-    #[error("{dir} is not empty and not a Quorate data directory; give an empty or new one")]
+    #[error(
+        "{dir} is not empty and not a Quorate data directory; specify an empty or new directory"
+    )]
     Foreign {
         /// The directory.
         dir: String,
     },
     /// A newer version has written the directory in an unsupported format.
     #[error(
-        "data directory {dir} has format {found}, this binary knows {FORMAT}; start it with the \
-         version that wrote it"
+        "data directory {dir} has format {found}, but this binary supports only up to format \
+         {FORMAT}; start the node with the version that wrote the directory"
     )]
     Newer {
         /// The directory.
@@ -130,8 +132,9 @@ pub enum IdentityError {
     },
     /// The identity file is damaged.
     #[error(
-        "{dir}/identity is damaged ({what}); this node can't know who it is: move the directory \
-         away, start the node again, and let it take its old place (`quorate member replace`)"
+        "{dir}/identity is damaged ({what}), so this node can't tell which member it is: move the \
+         directory away, start the node again, and add it as a replacement for the old member \
+         (`quorate member replace`)"
     )]
     Damaged {
         /// The directory.
@@ -141,10 +144,10 @@ pub enum IdentityError {
     },
     /// The directory was created with a different storage engine.
     #[error(
-        "data directory {dir} was made with the {found} engine and can't be opened with the \
-         {asked} engine; to change a member's engine, replace it by a new node (`quorate member \
-         replace`); for a single node, make a backup and restore it into a new directory (`quorate \
-         backup create`, `quorate backup restore`)"
+        "data directory {dir} was created with the {found} engine and can't be opened with the \
+         {asked} engine; to change a member's engine, replace the member with a new node (`quorate \
+         member replace`); for a single node, create a backup and restore it into a new directory \
+         (`quorate backup create`, `quorate backup restore`)"
     )]
     OtherEngine {
         /// The directory.
@@ -156,9 +159,9 @@ pub enum IdentityError {
     },
     /// The directory's node was permanently removed from its cluster.
     #[error(
-        "data directory {dir} belongs to a node that was removed from the cluster for good; to add \
-         one again, give it a new id and a new directory (if the whole cluster is lost, `quorate \
-         recover` still reads this one)"
+        "data directory {dir} belongs to a node that was removed from the cluster permanently; to \
+         add the node again, give it a new id and a new directory (if the whole cluster is lost, \
+         `quorate recover` can still read this directory)"
     )]
     Removed {
         /// The directory.
@@ -166,8 +169,8 @@ pub enum IdentityError {
     },
     /// The directory belongs to a node with a different name.
     #[error(
-        "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node keeps its name \
-         for life: start it under that name, or give the new node an empty directory"
+        "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node can't be \
+         renamed: start it with its original id, or give the new node an empty directory"
     )]
     OtherName {
         /// The directory.
@@ -351,7 +354,7 @@ pub fn open(
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;
     let damaged = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
     if !has_identity && has_log {
-        return Err(damaged("it is missing, although there is a log"));
+        return Err(damaged("the file is missing, although a Raft log exists"));
     }
     if !has_identity && !files.iter().all(ours) {
         return Err(IdentityError::Foreign { dir: text });
@@ -372,7 +375,8 @@ pub fn open(
     if !bytes.starts_with(MAGIC) && has_log {
         let length = bytes.len();
         return Err(damaged(&format!(
-            "its {length} bytes do not begin as they should, although there is a log"
+            "its {length} bytes do not start with the expected signature, although a Raft log \
+             exists"
         )));
     }
     if !bytes.starts_with(MAGIC) {

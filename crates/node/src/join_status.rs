@@ -22,16 +22,18 @@ pub(crate) struct JoinStatus {
 pub(crate) fn at_first(config: &Config) -> String {
     match &config.entrance {
         _ if config.sharding.shard() != 0 => format!(
-            "its directory {} is new, so another machine is to add it to shard {}",
+            "its directory {} is new, so another node must add it to shard {}",
             config.data_dir.display(),
             config.sharding.shard()
         ),
-        JoinMode::Join(addrs) => format!("{} is to add it", addrs.join(" or ")),
-        JoinMode::Expect(nodes) => format!("{nodes} nodes are to bootstrap a cluster together"),
-        JoinMode::Bootstrap => "a member is to add it".to_owned(),
+        JoinMode::Join(addrs) => format!("{} must add this node", addrs.join(" or ")),
+        JoinMode::Expect(nodes) => {
+            format!("{nodes} nodes must find each other to bootstrap a cluster")
+        }
+        JoinMode::Bootstrap => "a member must add this node".to_owned(),
         JoinMode::Wait => {
-            "a member is to add it, or it must be started with the setting bootstrap to create a \
-             cluster of its own"
+            "a member must add this node; to create a new cluster instead, start the node with the \
+             bootstrap setting"
                 .to_owned()
         }
     }

@@ -42,7 +42,7 @@ pub(crate) async fn request_join(node: &Node, addr: &str) -> Result<(), DialErro
         // Stop the node: its name belonged to a former member, so no retry can succeed. Most other
         // rejections are temporary.
         Err(DialError::Refused(reason)) if reason.contains(NAMES_ARE_FOR_LIFE) => {
-            node.driver.borrow_mut().stop(format!("{addr} does not add it: {reason}"));
+            node.driver.borrow_mut().stop(format!("{addr} refused to add this node: {reason}"));
         }
         Err(_) | Ok(()) => {}
     }

@@ -77,7 +77,9 @@ fn run<T: Send + 'static, J: FnOnce() -> T + Send + 'static>(
     let (done, result) = oneshot::channel();
     // The caller may have stopped waiting.
     lane.submit(Box::new(move || drop(done.send(job()))));
-    async { result.await.map_err(|_| io::Error::other("reading the data back has panicked")) }
+    async {
+        result.await.map_err(|_| io::Error::other("the thread that loads the data has panicked"))
+    }
 }
 
 /// Yields to other tasks once, because this thread also handles health checks and signals.

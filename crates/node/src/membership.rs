@@ -151,9 +151,11 @@ impl Membership {
             let outcome = match body {
                 Some(Body::Change { .. }) => Ok(AdminReply::Done),
                 Some(Body::Empty | Body::Normal(_)) => Err(Error::not_applied(
-                    "another change of members came first; check the members and retry",
+                    "another membership change was applied first; check the member list and retry",
                 )),
-                None if entry.is_some() => Err(Error::not_applied("another node took the lead")),
+                None if entry.is_some() => Err(Error::not_applied(
+                    "the leader changed, and the membership change was discarded",
+                )),
                 None => Err(Error::unknown(
                     "this node fell behind; check whether the change took effect",
                 )),

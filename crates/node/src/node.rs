@@ -266,7 +266,8 @@ impl Node {
         };
         let mut info = welcome.info;
         if id.as_ref().is_some_and(|id| *id != info.name) {
-            let text = format!("the node at {addr} is called {:?}", info.name);
+            let text =
+                format!("the node at {addr} has the id {:?}, not the specified id", info.name);
             return Ok(AdminReply::Refused(text));
         }
         if info.cluster.0 != 0 && info.cluster != self.driver.borrow().local.identity.cluster {
@@ -358,7 +359,8 @@ impl Api for Node {
             // behind.
             if member.status().applied < session.seen_index() {
                 return Err(Error::not_applied(
-                    "this node is behind, and can't confirm a login: ask another node",
+                    "this node is behind the leader, so it can't confirm a login: connect to \
+                     another node",
                 ));
             }
             // Called for its side effect: `roster` refreshes the cached ACL users.
@@ -415,10 +417,10 @@ impl Api for Node {
                     answer.await.unwrap_or_else(stopped).map(AdminReply::Log)
                 }
                 AdminRequest::ListShardLog { shard, .. } => {
-                    Ok(AdminReply::Refused(format!("this node has no shard {shard}")))
+                    Ok(AdminReply::Refused(format!("this node has no replica of shard {shard}")))
                 }
                 AdminRequest::Shards(_) => Ok(AdminReply::Refused(
-                    "a node inside of a program can't run shards: use `quorate serve`".to_owned(),
+                    "an embedded node does not support shards: use `quorate serve`".to_owned(),
                 )),
                 AdminRequest::Balance { .. } => {
                     Ok(AdminReply::Refused(crate::shards::NO_SHARDS.to_owned()))

@@ -222,7 +222,7 @@ fn read_contents(
     if identity.node.0 != 0 && !exists(&manifest)? {
         let gone =
             if env.disk.list(&log).is_ok_and(|files| !files.is_empty()) { manifest } else { log };
-        return Err(ReadError::Corrupt(format!("{} is gone", gone.display())));
+        return Err(ReadError::Corrupt(format!("{} is missing", gone.display())));
     }
     let segment_bytes = config.segment_bytes;
     let share = config.share;
@@ -268,7 +268,8 @@ fn read_contents(
     let (purged, _) = log.purged(GROUP);
     if have < purged {
         return Err(ReadError::Corrupt(format!(
-            "the log begins after entry {purged}, but the newest state ends at {have}"
+            "the log begins after entry {purged}, but the newest saved state ends at entry {have}, \
+             so the entries in between are missing"
         )));
     }
     Ok(DiskContents { log, recovered, restored, unread, volume })
@@ -329,8 +330,9 @@ fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, ReadError>
 /// # Errors
 /// The engine failed, or its state is inconsistent with the log, which is reported as corruption.
 pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError> {
-    let sealed = snapshots::place_of(engine.note())
-        .map_err(|_| EngineError::Damage("the mark of its state is malformed".to_owned()))?;
+    let sealed = snapshots::place_of(engine.note()).map_err(|_| {
+        EngineError::Damage("the log position stored with the data is malformed".to_owned())
+    })?;
     let machine = Machine::open(engine).map_err(|error| match error {
         ApplyError::Engine(error) => error,
         error => EngineError::Damage(error.to_string()),
@@ -343,7 +345,8 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
     let Some(term) = installed.or(known) else {
         let last = log.last_index(GROUP);
         return Err(EngineError::Damage(format!(
-            "it has applied entry {index}, but the log holds those after {purged} up to {last}"
+            "the engine has applied entry {index}, but the log only contains the entries after \
+             {purged} up to {last}"
         )));
     };
     let mark = SnapshotMark { index, term, configuration: machine.configuration().clone() };

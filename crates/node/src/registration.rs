@@ -82,7 +82,9 @@ impl Registration {
         }
         self.check_pledge(local, hello.info.cluster)?;
         if hello.to <= local.identity.lost_node {
-            return Err("this node has lost its log and can't be that member any more".to_owned());
+            return Err(
+                "this node has lost its log, so it can't rejoin as the same member".to_owned()
+            );
         }
         let shards = hello.info.sharding.shards();
         directories::check_number(shards, local.config.sharding)?;
@@ -184,12 +186,7 @@ impl Registration {
         saved: io::Result<()>,
     ) {
         let result = saved
-            .map_err(|error| {
-                format!(
-                    "this node can't write its identity: \
-            {error}"
-                )
-            })
+            .map_err(|error| format!("this node can't write its identity file: {error}"))
             .and_then(|()| {
                 tracing::info!(
                     cluster = %identity.cluster, node = identity.node.0,
@@ -222,8 +219,8 @@ impl Registration {
         }
         if local.identity.pledge.0 != 0 && local.identity.pledge != cluster {
             return Err(format!(
-                "this node has agreed to bootstrap cluster {} together with others; to add it \
-                 elsewhere, empty its data directory",
+                "this node has agreed to bootstrap cluster {} with other nodes; to add it to a \
+                 different cluster, empty its data directory",
                 local.identity.pledge
             ));
         }

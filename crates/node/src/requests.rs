@@ -216,7 +216,9 @@ impl Requests {
             | AdminRequest::ReadLog { .. }
             | AdminRequest::ListLog { .. }
             | AdminRequest::ListShardLog { .. }
-            | AdminRequest::Wait { .. } => Action::Respond(refused("not a request for the leader")),
+            | AdminRequest::Wait { .. } => {
+                Action::Respond(refused("this type of request can't be forwarded to the leader"))
+            }
         };
         match action {
             Action::Respond(outcome) => respond(reply_to, outcome),
@@ -268,7 +270,7 @@ impl Requests {
             if let Some(forwarded) = self.forwarded.remove(&number) {
                 respond(
                     forwarded.reply_to,
-                    Err(Error::unknown("the leader did not answer in time")),
+                    Err(Error::unknown("the leader did not respond in time")),
                 );
             }
         }
@@ -295,8 +297,11 @@ impl Requests {
             }
             if now.since(deferred.since) > transfer_timeout(local.config.pace) {
                 let why = match deferred.tried_at {
-                    None => "no other voter is reachable and caught up to take the lead",
-                    Some(_) => "nobody else took the lead; look at the other members and retry",
+                    None => {
+                        "leadership can't be transferred, because no other voter is reachable and \
+                         caught up"
+                    }
+                    Some(_) => "leadership transfer timed out; check the other members and retry",
                 };
                 respond(deferred.reply_to, Err(Error::not_applied(why)));
                 continue;

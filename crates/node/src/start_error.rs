@@ -18,8 +18,8 @@ pub enum StartError {
     Snapshot(String),
     /// The state may be damaged, and there is no member to fetch it from.
     #[error(
-        "{0}. This node knows of no other member to fetch its state from, so it does not start: \
-         restore a backup, or move the data directory away and begin anew"
+        "{0}. This node can't start, because it knows of no other member to copy the data from: \
+         restore a backup, or move the data directory away to start with no data"
     )]
     AloneWithDamage(String),
     /// The cluster writes a format that this version does not know.

@@ -56,8 +56,8 @@ pub(crate) fn parse_refusal(reason: &str) -> Option<ClusterId> {
 /// "majority", which makes the Redis front-end reply with CLUSTERDOWN.
 pub(crate) fn explain(by: ClusterId) -> String {
     format!(
-        "this node's cluster was taken over by cluster {by}, and serves no more, even with a \
-         majority. Send clients to the new cluster"
+        "this node's cluster was taken over by cluster {by}, and no longer serves requests, even \
+         if it has a majority. Send clients to the new cluster"
     )
 }
 
@@ -65,10 +65,10 @@ pub(crate) fn explain(by: ClusterId) -> String {
 /// cluster was taken over.
 pub(crate) fn way_out(by: ClusterId) -> String {
     format!(
-        "this node's cluster was taken over by cluster {by}, so it serves no more. Its data \
-         directory may have writes that the new cluster lacks: to read them, run `quorate recover` \
-         on a copy. To use the machine again, move the directory away, and start the node with the \
-         setting join for the new cluster"
+        "this node's cluster was taken over by cluster {by}, so this node no longer serves \
+         requests. Its data directory may contain writes that are missing from the new cluster: to \
+         read them, run `quorate recover` on a copy. To reuse the host, move the directory away, \
+         and start the node with the join setting pointing to the new cluster"
     )
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) 
     match local.identity.taken_over_by {
         // A shard member avoids the `TAKEN_OVER` prefix, which would make the peer persist the
         // take-over. The peer must learn of the take-over through its root group.
-        None if local.of_root.is_taken_over => Some("its root was taken over".to_owned()),
+        None if local.of_root.is_taken_over => Some("its root group was taken over".to_owned()),
         Some(by) if cluster == own => Some(format!("{TAKEN_OVER}{by}")),
         Some(by) => Some(format!("its cluster was taken over by cluster {by}")),
         None => is_old(replica, cluster).then(|| format!("{TAKEN_OVER}{own}")),

@@ -227,7 +227,7 @@ impl Watchers {
         );
         figures.gauge(
             "versioned_watchers_behind",
-            "Those that wait for changes which must be read from the history again.",
+            "Watchers that are behind, and are waiting for changes to be read from the history.",
             self.table.watchers_behind(),
         );
     }

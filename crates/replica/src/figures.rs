@@ -122,13 +122,14 @@ impl Replica {
         if stats.disk_full || self.lacks_space() {
             status.read_only = Some("the disk is full".to_owned());
         } else if self.is_short_of_space() {
-            let why = "the disk is too small for more data: it would be full with the next \
-                snapshot and the log";
+            let why =
+                "the disk is too small for more data: the next snapshot and the log would fill it";
             status.read_only = Some(why.to_owned());
         } else if let Some(waited) = self.apply_queue.stalled_for(self) {
             let waited = waited.as_secs();
-            let why =
-                format!("for {waited} s, what the engine has in memory has not got to the disk");
+            let why = format!(
+                "the storage engine has been unable to flush its data to disk for {waited} s"
+            );
             status.read_only = Some(why);
         }
     }

@@ -30,7 +30,7 @@ fn replicas(reply: AdminReply) -> Reply {
         | AdminReply::Log(_)
         | AdminReply::Moves(_)
         | AdminReply::Layout(_)
-        | AdminReply::Status(_) => Reply::err("the node gave an unexpected answer to WAIT"),
+        | AdminReply::Status(_) => Reply::err("the node returned an unexpected response to WAIT"),
     }
 }
 

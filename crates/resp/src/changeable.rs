@@ -89,7 +89,7 @@ impl Server {
         let value = change(value)?;
         let mut settings = self.settings.borrow_mut();
         let setting = settings.iter_mut().find(|setting| setting.name == name);
-        let setting = setting.ok_or("the setting has gone")?;
+        let setting = setting.ok_or("the setting no longer exists")?;
         Ok(std::mem::replace(&mut setting.value, value))
     }
 }

@@ -12,13 +12,15 @@ const HEAD: &str = "\
 
 <!-- Generated from the command table: QUORATE_BLESS=1 cargo test -p quorate-resp commands_md -->
 
-Every command that Quorate understands over the Redis protocol, on any node.
+This page lists every command that Quorate supports over the Redis protocol, and describes how Quorate differs from Redis. You can send any command to any node.
+The command tables have two columns that need an explanation:
 
-- **Kind**: a *read* returns the current value, unless the connection asks for less (`CLIENT CONSISTENCY`, `READONLY`). A *write* is
-  on the disks of a majority before it is answered. One that *may grow* the data is refused at the memory limit. A *local* command is
-  about the connection or the node.
-- **Since** is the version of Redis that brought it, or that of Quorate (0.x) for our own.
-- Other pages say what [success](../concepts/promises.md) and [each error](errors.md) promise, and have the [limits](limits.md).
+- **Kind** says how the command is executed. A *read* returns the latest committed value, unless the connection has selected weaker consistency with
+  `CLIENT CONSISTENCY` or `READONLY`. A *write* is stored on disk by a majority of the voters before the client receives the reply. A write marked *may grow*
+  can add data, so it is refused at the memory limit. A *local* command applies to the connection or the node.
+- **Since** is the Redis version that introduced the command. For Quorate's own commands, it is the Quorate version (0.x).
+
+See also the guarantees of a [successful reply](../concepts/promises.md), the meaning of [each error](errors.md), and the [limits](limits.md).
 ";
 
 /// The text between the missing commands and the tables.
@@ -27,188 +29,197 @@ const DIFFERENCES: &str = "
 
 **Transactions**
 
-- FLUSHDB, FLUSHALL and SWAPDB by another client also break a WATCH of a key that does *not* exist, unless the database was empty. What a
-  flush removed is not kept, so nobody could tell whether the key had existed in between.
-- SUBSCRIBE, UNSUBSCRIBE and the like, `CLIENT REPLY`, `DEBUG ERROR`, `DEBUG PROTOCOL` and a `HELLO` that would change the protocol are
-  refused inside MULTI.
-- At the memory limit a write in MULTI is `QUEUED`, and EXEC fails. Redis refuses the write at once. Nothing is written in either.
+- When another client runs `FLUSHDB`, `FLUSHALL` or `SWAPDB`, `EXEC` aborts even if the watched key did *not* exist, unless the database was empty. Quorate
+  keeps no record of flushed keys, so it cannot tell whether the key was created between `WATCH` and the flush.
+- `SUBSCRIBE`, `UNSUBSCRIBE` and their variants, `CLIENT REPLY`, `DEBUG ERROR`, `DEBUG PROTOCOL` and a `HELLO` that would change the protocol version are
+  refused inside `MULTI`.
+- At the memory limit, a write inside `MULTI` returns `QUEUED`, and `EXEC` then fails. Redis refuses the write when it is queued. Neither server writes
+  anything.
 
 **Connections**
 
-- On a port that takes more than Redis clients, a connection that sends nothing within 60 seconds is closed, whatever `CONFIG GET timeout`
-  says. A port for Redis clients only (`--resp-listen`) has no such limit, and a connection that has sent something stays.
-- `CLIENT PAUSE` holds the commands that Redis clients and `/v1/commands` send to this node. Other HTTP requests, and clients of other nodes, go on.
-  `CLIENT UNPAUSE` is never held. Keys go on expiring during a pause.
+- On a port that serves several protocols, the node closes a new connection that sends nothing for 60 seconds, regardless of `CONFIG GET timeout`. This limit
+  does not apply once the client has sent data, or on a Redis-only port (`--resp-listen`).
+- `CLIENT PAUSE` suspends the commands that this node receives from Redis clients and through the HTTP endpoint `/v1/commands`. Other HTTP requests and the
+  clients of other nodes are not affected. `CLIENT UNPAUSE` is never suspended. Keys continue to expire during a pause.
 
 **Sentinel and Cluster** ([connecting an application](../use/connect.md))
 
-- Every node answers `SENTINEL`, and sends its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
-  gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
-- With `--cluster-mode` there is no `MOVED`, and `SELECT` works. A script's `INFO` says `cluster_enabled:0`. Only [shards](shards.md) bring `CROSSSLOT`.
-- All members need the same `--cluster-mode` and `--master-name`. `redis-benchmark --cluster` refuses a single shard, and `redis-cli --cluster backup`
-  fails: use `redis-cli --rdb`.
-- A node that can't tell who leads closes the connection instead of answering, so that the client asks the next one.
+- Every node acts as a sentinel: it supports `SENTINEL`, and publishes the events `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel` to its own
+  subscribers. Pattern subscriptions such as `*` also receive these events. Clients cannot `PUBLISH` to these channels, or to `+odown`, `-odown`,
+  `+replica-reconf-done` and `+slave-reconf-done`.
+- With `--cluster-mode`, nodes never reply with `MOVED`, and `SELECT` still works. Inside a script, `INFO` reports `cluster_enabled:0`. `CROSSSLOT` errors only
+  occur in a cluster with [shards](shards.md).
+- Configure the same `--cluster-mode` and `--master-name` on all members.
+- `redis-benchmark --cluster` refuses to run against a single shard. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
+- If a client asks for the master and the node cannot determine the leader, the node closes the connection instead of replying, so that the client tries the
+  next node.
 
 **Blocking commands**
 
-- A command stops waiting, as if its time were over, when its client has sent 32 MiB of further commands.
+- A command stops waiting when its client has pipelined 32 MiB of further commands behind it. The reply is the same as for a timeout.
 
 **Pub/sub**
 
-- `PUBLISH` and `PUBSUB` count the subscribers of all nodes; `pubsub_channels` and `pubsub_patterns` of INFO count those of this node.
-- Shard channels reach all nodes. They are names of their own, which patterns don't reach.
-- `notify-keyspace-events` is one setting of the whole cluster and outlives restarts. Set it by itself, outside of MULTI. The events are
-  those of Redis 8.8, without `keymiss` (class `m`) and the channels for fields of hashes (`S`, `T`, `I`, `V`).
+- `PUBLISH` and `PUBSUB` count the subscribers on all nodes. The `INFO` fields `pubsub_channels` and `pubsub_patterns` only cover this node.
+- Messages on shard channels (`SPUBLISH`) are delivered on all nodes. Shard channels are a separate namespace, which pattern subscriptions do not match.
+- `notify-keyspace-events` is a cluster-wide setting, and persists across restarts. Set it in a `CONFIG SET` of its own, outside of `MULTI`. Quorate emits the
+  same events as Redis 8.8, except for `keymiss` (class `m`) and the channels for hash fields (`S`, `T`, `I`, `V`).
 
 **Client-side caching**
 
-- A cached read has [promises of its own](guarantees.md#cached-reads). `REDIRECT` names a connection of the same node.
-- Some invalidations come that Redis does not send: after `SWAPDB` and changes of consumer groups, for a change that the read has already seen, and for the
-  keys of a script that has read nothing. The keys of `XREAD` with `BLOCK`, and of `SORT` with patterns, are invalidated right after the reply.
-- With `NOLOOP`, a key stays tracked after the connection's own write. A blocked command that is served later counts as another client's write.
-- `BCAST` reports only the keys that a pattern of the user covers.
+- Reads from a client-side cache have [separate guarantees](guarantees.md#cached-reads). The target of `REDIRECT` must be a connection to the same node.
+- Quorate sends some invalidations that Redis does not send: after `SWAPDB`, after changes to consumer groups, for a change that the cached reply already
+  includes, and for the declared keys of a script that did not read them. Keys read by `XREAD` with `BLOCK`, or by `SORT` with patterns, are invalidated
+  immediately after the reply.
+- With `NOLOOP`, a key remains tracked after the connection itself writes it. If a command blocks and is served later, its write is treated as a write by
+  another client.
+- `BCAST` only reports keys that match one of the user's ACL key patterns.
 
 **CONFIG and INFO**
 
-- `CONFIG SET` changes `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`),
-  `latency-monitor-threshold`, `maxclients`, `maxmemory`, `slowlog-log-slower-than`, `slowlog-max-len`, `tcp-keepalive`, `timeout` and
-  `tracking-table-max-keys`, on this node until it restarts. It accepts any other setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
-- `notify-keyspace-events` and the [settings of eviction](../operate/cache.md) are changed for all nodes, and permanently. That is not possible within `MULTI`.
-- `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
-  shows that one, and `CONFIG GET` the node's own.
-- `used_memory` is what the data takes by the engine's own count, `used_memory_peak` the most that the process ever had resident.
-- `lazyfree_pending_objects` counts the keys of flushed databases and the pieces of memory that wait to be freed. They are part of
-  `used_memory`, and refuse no write. `lazyfreed_objects` counts such keys, and deleted large collections, once they are freed.
-- `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
-- The times of `INFO commandstats` and `latencystats` are how long clients waited for the node, with the log's fsync and the other members.
-  (In Redis: the execution alone.) Commands that are answered together share their time in `commandstats`; in percentiles each has all of it.
-- `SLOWLOG` and `LATENCY` have such times, too, and `MONITOR` does not show what scripts call: see [Find slow commands and hot keys](../operate/slow-commands.md).
-  The only events of `LATENCY` are `command` and `fast-command`. `MEMORY STATS` has none of the fields about Redis' allocator and tables.
+- `CONFIG SET` can change `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`), `latency-monitor-threshold`, `maxclients`, `maxmemory`,
+  `slowlog-log-slower-than`, `slowlog-max-len`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`. These changes only affect this node, and are lost when
+  it restarts.
+- `CONFIG SET` changes `notify-keyspace-events` and the [eviction settings](../operate/cache.md) permanently and for all nodes. These settings cannot be changed
+  inside `MULTI`.
+- For any other setting, `CONFIG SET` only accepts the current value. `CONFIG GET` only shows the Redis settings that are meaningful in Quorate.
+- `maxmemory` limits writes that add data. The effective limit is the lowest value among the members that keep their data in memory. `INFO memory` shows the
+  effective limit, and `CONFIG GET` shows the value configured on this node.
+- `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.
+- `lazyfree_pending_objects` counts the keys of flushed databases and the other allocations that are waiting to be freed. This memory is included in
+  `used_memory`, but never causes a write to be refused. `lazyfreed_objects` counts the flushed keys and deleted large collections that have been freed.
+- `INFO commandstats` counts the commands that a script calls on the node that runs the script. That node is the leader, unless the script was sent with
+  `EVAL_RO`. These calls are counted with a duration of zero.
+- The durations in `INFO commandstats` and `latencystats` measure how long clients waited for the node, including the fsync of the Raft log and replication.
+  Redis only measures execution time. When a node replies to several pipelined commands at once, `commandstats` divides the time among them, while the
+  percentiles record the full time for each command.
+- `SLOWLOG` and `LATENCY` also measure how long clients waited. `MONITOR` does not show the commands that scripts call. See
+  [Find slow commands and hot keys](../operate/slow-commands.md).
+- `LATENCY` only records the events `command` and `fast-command`. `MEMORY STATS` omits the fields that describe Redis' allocator and hash tables.
 
 **Other commands**
 
-- `OBJECT IDLETIME` is 0 unless `maxmemory-policy` is one of LRU. It and `OBJECT FREQ` return what this node has seen since its start. In a transaction with writes
-  the first is 0, and the second an error.
-- `SETBIT` and `BITFIELD` write nothing where they change no bit, so `OBJECT ENCODING` of a short string stays `int` or `embstr`. Redis
-  turns it into `raw`.
-- In a script, or in a transaction with a script, `SORT` or `SORT_RO`, a write that changes nothing emits no keyspace event. Redis emits `ltrim`, for example.
-- `RANDOMKEY` is nearly uniform. If very many keys share a hash tag, each of them comes up less often.
-- `SORT` with `ALPHA` compares bytes, whatever the locale. What it returns, and what it compares for that, may have 256 MiB together. A list
-  that it stores may be as large as the writes of a script, see below.
-- `SORT` takes an empty text as 0 and allows blanks before a number, as Redis 7.0 does. `LSET` uses all 64 bits of its index.
+- `OBJECT IDLETIME` returns 0 unless `maxmemory-policy` is an LRU policy. `OBJECT IDLETIME` and `OBJECT FREQ` only reflect the accesses that this node has seen
+  since it started. In a transaction that contains writes, `OBJECT IDLETIME` returns 0 and `OBJECT FREQ` returns an error.
+- If `SETBIT` or `BITFIELD` changes no bit, Quorate does not rewrite the value, so the `OBJECT ENCODING` of a short string remains `int` or `embstr`. Redis
+  converts the string to `raw`.
+- A write that changes nothing emits no keyspace event if it runs in a script, or in a transaction that contains a script, `SORT` or `SORT_RO`. For example,
+  Redis emits `ltrim` even if `LTRIM` removes no element.
+- `RANDOMKEY` is almost uniformly distributed. If a very large number of keys share a hash tag, each of these keys is returned less often.
+- `SORT` with `ALPHA` compares bytes, regardless of the locale. The returned values and the strings that `SORT` compares are limited to 256 MiB in total. A list
+  written with `STORE` has the same size limit as the writes of a [script](#scripts).
+- `SORT` treats an empty string as 0 and allows spaces before a number, as Redis 7.0 does. `LSET` uses all 64 bits of its index.
+- `XTRIM ~` always trims in units of 100 entries.
+- `DEBUG SLEEP` only delays the connection that sent it. `DEBUG` subcommands that control or expose Redis internals, such as `DEBUG RELOAD`, are not supported.
+  Neither are `LOLWUT`, `PFDEBUG`, `PFSELFTEST` and `MEMORY MALLOC-STATS`.
+- Where a reply has changed since Redis 7.0, such as the formatting of scores, Quorate generally follows Redis 8.8. The testing page lists the
+  [Redis tests that fail](../internals/testing.md#redis-tests-that-fail).
 
 **Commands of Redis 8 and Valkey 9**
 
-- `XNACK` gives entries to a consumer with the empty name, which `XINFO` and `XPENDING` show. They are claimed in the order of their IDs.
-- There are no idempotent producers (`XADD` with `IDMP`, `XCFGSET`), no `INCREX`, no arrays and no vector sets.
-- The first number of `WAITAOF` is always 1: a write is on the disks of a majority before it is answered.
+- `XNACK` assigns entries to a consumer whose name is the empty string, and this consumer is visible in `XINFO` and `XPENDING`. The entries are claimed in ID
+  order.
+- Idempotent producers (`XADD` with `IDMP`, `XCFGSET`), `INCREX`, arrays and vector sets are not supported.
+- The first number in the reply of `WAITAOF` is always 1, because a majority of the voters stores each write on disk before it is acknowledged.
 
-**Costs**
+**Time complexity**
 
-A command costs what Redis documents, also in a script, with these exceptions:
+Commands have the time complexity that Redis documents, including inside scripts, with these exceptions:
 
-- `HLEN` and `HRANDFIELD` read the fields that have expired and are not yet removed. `XINFO STREAM` reads the groups.
-- `XREADGROUP` with `CLAIM` reads all pending entries of the group. With `BLOCK`, it notices an idle entry within 0.2 seconds, or within a second if more
-  than a thousand are pending.
-- The disk engine reads a string as a whole, and writes it as a whole with the next flush, however little of it a command uses.
+- `HLEN` and `HRANDFIELD` scan the hash fields that have expired but have not been removed yet. `XINFO STREAM` scans the consumer groups.
+- `XREADGROUP` with `CLAIM` scans all pending entries of the group. With `BLOCK`, it detects an idle entry within 0.2 seconds, or within a second if more than a
+  thousand entries are pending.
+- The disk engine reads a whole string even if a command only accesses part of it. After a partial update, the engine rewrites the whole string when it next
+  flushes to disk.
 
 ## Scripts
 
-`EVAL` and the like run Lua 5.1 as Redis does, through any node. The leader tries a script out and logs what it has written, so a script may
-use any key, ask for the time and use random numbers. Differences from Redis:
+`EVAL` and its variants run Lua 5.1, as in Redis, and you can send them to any node. The leader executes the script and replicates the resulting writes, not the
+script itself. A script can therefore read the clock, use random numbers and, in a cluster without [shards](shards.md), access any key. Scripts differ from
+Redis as follows:
 
-- A script keeps other writes waiting, but no reads. After the leader's `busy-reply-threshold` (5 seconds), writes and `EXEC` are answered with
-  `BUSY`, except those that reached the leader together with the script; `PING`, reads and queueing in `MULTI` go on. `SCRIPT KILL`, sent to any node, always ends a script,
-  and nothing of it has taken effect: there is no `UNKILLABLE`.
-- A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](memory.md#what-takes-memory)
-  changes nothing.
-- Scripts are kept on all nodes and survive restarts: 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`, each in a sixteenth of
-  `maxmemory` at most. Those that were not used for a while leave first. `EVAL_RO` keeps none, and `EVALSHA_RO` does not count as a use.
-- In a full store a script that has begun to write goes on, but [not without end](memory.md#the-memory-limit).
-- The writes and the reply of one script, and of those that are sent at the same time, have 48 MiB at most. What does not fit is refused, and
-  changes nothing.
-- What a script publishes is sent when the script has taken effect. In a transaction with scripts, `PUBLISH` runs as a script, too, so that all messages keep their order.
-- `LCS`, `DUMP` and `RESTORE` can't be called from a script. `INFO` in a script has only the main fields of the sections `server`, `memory`,
-  `replication` and `cluster`.
-- A result that is nested more than 31 tables deep, such as a table that contains itself, gives one error. Redis sends a deep reply that ends in it.
-- One `redis.call` takes about 7,950 arguments, and Redis' takes 7,999. Errors and lines of `redis.log` are cut at 64 KiB.
-- A script that stays at Lua's limit of nested calls ends with `stack overflow`, which `pcall` does not catch.
+- A running script blocks other writes, but not reads. When the script exceeds the leader's `busy-reply-threshold` (5 seconds by default), writes and `EXEC`
+  fail with `BUSY`, except for writes that reached the leader together with the script. `PING`, reads and queueing commands in `MULTI` continue to work.
+- `SCRIPT KILL` can be sent to any node. It always terminates the script and discards all of the script's writes, so there is no `UNKILLABLE` error.
+- If a script raises an error, its earlier writes are kept, as in Redis. If a script runs out of [Lua memory](memory.md#memory-usage), all of its writes are
+  discarded.
+- The script cache is replicated to all nodes and persists across restarts. It holds up to 500 scripts sent with `EVAL`, and up to 64 MiB of scripts loaded with
+  `SCRIPT LOAD`. Each of these two sets is also limited to a sixteenth of `maxmemory`. Scripts that have not been used recently are evicted first. `EVAL_RO`
+  does not cache its script, and `EVALSHA_RO` does not mark a script as recently used.
+- At the memory limit, a script that has already started writing can continue to write, but only [up to a limit](memory.md#the-memory-limit).
+- The writes and the reply of one script are limited to 48 MiB in total. Scripts that are sent at the same time share this limit. A script that exceeds the
+  limit fails and changes nothing.
+- Messages that a script publishes are delivered after the script's writes have been applied. In a transaction that contains scripts, `PUBLISH` is also executed
+  as a script, so that all messages stay in order.
+- Scripts cannot call `LCS`, `DUMP` or `RESTORE`. Inside a script, `INFO` only returns the main fields of the sections `server`, `memory`, `replication` and
+  `cluster`.
+- If a script returns tables nested more than 31 levels deep, such as a table that contains itself, the whole reply is a single error. Redis sends a deeply
+  nested reply with the error at the innermost level.
+- `redis.call` accepts about 7,950 arguments, compared with 7,999 in Redis. Error messages and `redis.log` lines are truncated to 64 KiB.
+- A script that keeps running at Lua's maximum call depth is terminated with a `stack overflow` error, which `pcall` cannot catch.
 
 ## Functions
 
-`FUNCTION LOAD` stores a library on all nodes. It is in snapshots and backups, counts towards `maxmemory`, and stays after `FLUSHALL`. `FCALL` runs
-like `EVALSHA`, and `FCALL_RO` like `EVALSHA_RO`, so all that is said of scripts holds. Payloads of `FUNCTION DUMP` pass between Quorate, Redis and Valkey.
+`FUNCTION LOAD` stores a library on all nodes. Libraries are included in snapshots and backups, count towards `maxmemory`, and are not deleted by `FLUSHALL`.
+`FCALL` is executed like `EVALSHA`, and `FCALL_RO` like `EVALSHA_RO`, so the section on scripts also applies to functions. `FUNCTION DUMP` payloads are
+compatible between Quorate, Redis and Valkey.
 
-- **A library keeps no state.** Each call finds its local variables as they were after loading. Keep state in keys.
-- A call costs what a script does if the top level of its library only defines constants, functions and flat tables that the functions only index
-  (`STATES.done`, `M.helper()`). Any other top level runs again for each call.
-- A top level that takes more than about half a second ends with `FUNCTION LOAD timeout`. Writes wait for it, reads don't.
-- All libraries together have 16 MiB at most, and each library and function counts as 256 bytes more. A name has 1,024 bytes at most.
-- `FUNCTION KILL` and `SCRIPT KILL` are the same: each ends a script or a function. `FUNCTION STATS` shows a function on the node that runs it,
-  which for `FCALL` is the leader.
-- The flags `allow-stale`, `no-cluster` and `allow-cross-slot-keys` are listed, and change nothing.
-- Scripts and libraries find `redis` under Valkey's name `server`, too.
-
-## Tests of Redis that fail
-
-Most tests of Redis 7.0's own suite and of the clients redis-py and redis-rs pass. Those that fail are of these kinds:
-
-| the test | why it fails |
-|---|---|
-| sends `DEBUG RELOAD`, `LOADAOF`, `OBJECT`, `SET-ACTIVE-EXPIRE` or the like, or lets a script call `DEBUG` | they steer or show the insides of Redis |
-| reads the replication stream, or sends `SAVE`, `MIGRATE`, `SHUTDOWN` or another [missing command](#missing-commands) | see there. `LOLWUT`, `PFDEBUG`, `PFSELFTEST` and `MEMORY MALLOC-STATS` are missing, too |
-| sets or reads a setting of Redis' files, replicas, buffers or encodings, or `requirepass` | Quorate has no such setting. So `XTRIM ~` always goes by 100 entries |
-| looks at bytes or counters of the implementation: the cache in a HyperLogLog, `qbuf`, `rdb_changes_since_last_save`, `mem_not_counted_for_evict` | they have other values here |
-| expects `DEBUG SLEEP` to stop the whole server | it delays one connection |
-| expects an expired key to stay until it is read, or during `CLIENT PAUSE` | the leader removes it within a moment |
-| expects `BUSY` for `PING` or a queued command, or `OOM` when a command is queued | a [script](#scripts) holds up only writes, and `EXEC` fails as a whole |
-| expects no invalidation after a script that has read nothing | the keys of every script are tracked |
-| expects `OBJECT IDLETIME` without a policy of LRU | uses are noted only for eviction |
-| expects the calls of a script in `MONITOR`, or those of a transaction one by one in `SLOWLOG` | [both show what clients send](../operate/slow-commands.md) |
-| expects no `INFO sentinel`, or an error for `READONLY` | every node is a sentinel, and serves stale reads |
-| expects an answer of Redis 7.0 that later versions have changed: 17 digits of a score, the errors of a blocked `XREADGROUP`, `XREAD BLOCK` in a script, a group's `lag` | Quorate answers as Redis 8.8 does |
-| sends a million commands one after the other, or from one script, and runs out of time | each write waits for the disk, and a script is tried before it is applied |
+- **A library keeps no state between calls.** Each call sees the library's local variables as they were right after loading. Store state in keys.
+- A function call is as fast as a script if the library's top-level code only defines constants, functions, and flat tables that the functions only index
+  (`STATES.done`, `M.helper()`). Otherwise, Quorate runs the top-level code again for each call.
+- If the top-level code runs for more than about half a second, loading fails with `FUNCTION LOAD timeout`. Loading blocks writes, but not reads.
+- All libraries together are limited to 16 MiB, and a name to 1,024 bytes. Each library and each function adds 256 bytes of overhead to the total.
+- `FUNCTION KILL` and `SCRIPT KILL` are equivalent: both terminate a running script or function. `FUNCTION STATS` only shows a running function on the node that
+  executes it. For `FCALL`, that node is the leader.
+- The flags `allow-stale`, `no-cluster` and `allow-cross-slot-keys` are accepted and listed, but have no effect.
+- As in Valkey, scripts and libraries can use `server` as an alias for `redis`.
 
 ## Locks
 
-Lock classes of client libraries (redis-py's `Lock`, Redlock and others) work. `SET` with `IFEQ` does the same without a script, and costs
-less. Each owner needs a token of its own, for example a random one:
+The lock classes of client libraries, such as redis-py's `Lock` and Redlock, work with Quorate. You can also implement a lock without scripts, which is cheaper,
+by using `SET` with `IFEQ`. Each owner needs a unique token, such as a random string:
 
 | Step | Command | Reply |
 |---|---|---|
-| take | `SET lock TOKEN NX PX 30000` | `OK`, or nil while somebody else has it |
-| prolong | `SET lock TOKEN IFEQ TOKEN PX 30000` | `OK`, or nil if it was lost |
-| release | `DELEX lock IFEQ TOKEN`, or `DELIFEQ lock TOKEN` | 1, or 0 if it was lost |
+| Acquire | `SET lock TOKEN NX PX 30000` | `OK`, or nil if another client holds the lock |
+| Extend | `SET lock TOKEN IFEQ TOKEN PX 30000` | `OK`, or nil if the lock was lost |
+| Release | `DELEX lock IFEQ TOKEN`, or `DELIFEQ lock TOKEN` | 1, or 0 if the lock was lost |
 
-An owner that was stopped for longer than the 30 seconds does not notice that somebody else has the lock. So what a lock protects should
-check, too, for example with a number from `INCR` that only grows.
+If the owner is paused for longer than the 30-second TTL, another client can acquire the lock without the first owner noticing. The protected resource should
+therefore also check a fencing token, such as an increasing number from `INCR`.
 ";
 
 /// The text before the commands on versioned keys.
 const VERSIONED: &str = "\
-These commands work on the [versioned keys](guarantees.md#versioned-keys), which are in no database. They work in MULTI, but not in scripts.
+These commands operate on [versioned keys](guarantees.md#versioned-keys), a key space with etcd's data model that is separate from the Redis databases. The
+commands work inside `MULTI`, but not in scripts. This example creates `/lock` with lease 7 if the key does not exist, and otherwise reads the key:
 
 ```text
 VKV.TXN IF /lock CREATE = 0 THEN PUT /lock me LEASE 7 ELSE RANGE /lock
 ```
 
-| in | is |
-|---|---|
-| a reply, a key | a list: key, value, create revision, mod revision, version, lease |
-| a reply, an event | a list: `put` or `delete`, the key, the key before |
-| `TO end` | the first key after the range; a zero byte for no end |
-| `condition` | `key [TO end \\| PREFIX]`, then `MOD`, `CREATE`, `VERSION`, `LEASE` or `VALUE`, then `=`, `!=`, `<` or `>`, then a number or value |
-| `operation` | `RANGE`, `PUT` or `DEL` with the arguments of that command, or `TXN ... END` |
-| `item` | `LEASE id seconds`, or `KEY key value create mod version lease` |
-| `WITHIN` | refuses `REVOKE` and `TTL ... KEYS` if the lease has a key that matches no pattern. A user without `~*` must give its own patterns |
+In replies, a key is an array of its name, value, create revision, mod revision, version and lease. An event is an array of `put` or `delete`, the key, and the
+previous state of the key. The syntax below uses these arguments:
 
-`VKV.CHANGES` looks at a bounded part of the history. Ask again `FROM` its `next_revision`, also when `BLOCK` has ended without events.
+| Argument | Meaning |
+|---|---|
+| `TO end` | The exclusive end of the range. A zero byte means that the range has no end. |
+| `condition` | `key [TO end \\| PREFIX]`, then `MOD`, `CREATE`, `VERSION`, `LEASE` or `VALUE`, then `=`, `!=`, `<` or `>`, then a number or value |
+| `operation` | `RANGE`, `PUT` or `DEL` with the arguments of that command, or a nested `TXN ... END` |
+| `item` | `LEASE id seconds`, or `KEY key value create mod version lease` |
+
+With `WITHIN`, the lease operations `REVOKE` and `TTL ... KEYS` fail if a key attached to the lease matches none of the given patterns. A user without the `~*`
+permission must specify `WITHIN` with that user's own key patterns.
+
+Each `VKV.CHANGES` call scans a limited part of the history. To continue, call it again with `FROM` set to the `next_revision` of the reply, even if `BLOCK`
+timed out without events.
 
 ";
 
 /// The commands of Redis that are missing, and what their callers are told.
 fn put_missing(page: &mut String) {
-    page.push_str("\n## Missing commands\n\n| Redis has | here |\n|---|---|\n");
+    page.push_str("\n## Missing commands\n\n| Redis command | In Quorate |\n|---|---|\n");
     for (why, names) in missing::MISSING.iter().chain(missing::MISSING_SUBCOMMANDS) {
         let names: Vec<_> = names.iter().map(|name| format!("`{name}`")).collect();
         page.push_str(&format!("| {} | {why} |\n", names.join(", ")));

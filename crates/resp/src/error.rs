@@ -92,12 +92,12 @@ pub(crate) fn protocol(error: ProtocolError) -> Reply {
 pub(crate) fn refusal(why: Refusal) -> Answer {
     Ok(Reply::err(match why {
         Refusal::Argument { bytes } => format!(
-            "nothing was changed: an argument has {bytes} bytes, and {VALUE_BYTES_MAX} is the \
-             most; split the value over several keys"
+            "nothing was changed: an argument has {bytes} bytes, but the limit is \
+             {VALUE_BYTES_MAX}; split the value over several keys"
         ),
         Refusal::Command => format!(
-            "nothing was changed: a command has at most {COMMAND_BYTES_MAX} bytes; split it into \
-             several"
+            "nothing was changed: a command can have at most {COMMAND_BYTES_MAX} bytes; split it \
+             into several commands"
         ),
         Refusal::NoMemory => {
             let reason = "too many bytes of unfinished commands".into();
@@ -144,7 +144,7 @@ pub(crate) fn unknown_subcommand(container: &str, name: &[u8]) -> Reply {
 
 /// SENTINEL or CLUSTER asks about a leader, and the node has known none yet.
 pub(crate) fn no_topology() -> Reply {
-    let text = "CLUSTERDOWN this node has known no leader yet; ask another node";
+    let text = "CLUSTERDOWN no leader is known to this node yet; try another node";
     Reply::Error(ReplyError::from_spelled(text.to_owned()))
 }
 

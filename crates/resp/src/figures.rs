@@ -28,23 +28,31 @@ impl Server {
     /// Adds its figures.
     pub fn describe(&self, figures: &mut Figures) {
         let stats = self.stats();
-        figures.gauge("redis_connections", "Open connections of Redis clients.", stats.connections);
-        figures.gauge("redis_connections_max", "The limit for those.", self.connections_max.get());
+        figures.gauge("redis_connections", "Open Redis client connections.", stats.connections);
+        figures.gauge(
+            "redis_connections_max",
+            "Maximum number of Redis client connections.",
+            self.connections_max.get(),
+        );
         figures.counter(
             "redis_connections_total",
-            "Connections of Redis clients that were accepted.",
+            "Redis client connections accepted.",
             stats.connections_accepted,
         );
         figures.counter(
             "redis_connections_refused_total",
-            "Connections of Redis clients that were refused, because there were too many.",
+            "Redis client connections refused because the connection limit was reached.",
             stats.connections_refused,
         );
-        figures.counter("redis_received_bytes_total", "Bytes from Redis clients.", stats.bytes_in);
-        figures.counter("redis_sent_bytes_total", "Bytes to Redis clients.", stats.bytes_out);
+        figures.counter(
+            "redis_received_bytes_total",
+            "Bytes received from Redis clients.",
+            stats.bytes_in,
+        );
+        figures.counter("redis_sent_bytes_total", "Bytes sent to Redis clients.", stats.bytes_out);
         figures.counter(
             "redis_slow_commands_total",
-            "Commands that came into the slow log.",
+            "Commands added to the slow log.",
             self.diagnostics.slow_log.borrow().added,
         );
 
@@ -52,7 +60,11 @@ impl Server {
         let mut errors =
             BTreeMap::from(["CLUSTERDOWN", "OOM", "OVERLOADED", "UNKNOWN"].map(|it| (it, 0)));
         stats.errors.iter().for_each(|(word, n)| *errors.entry(code_of(word)).or_default() += n);
-        figures.begin("redis_errors_total", Kind::Counter, "Errors by their first word.");
+        figures.begin(
+            "redis_errors_total",
+            Kind::Counter,
+            "Error replies, by error code (the first word of the reply).",
+        );
         errors.into_iter().for_each(|(code, count)| figures.labelled(&[("code", code)], count));
 
         let mut families = BTreeMap::<_, Histogram>::new();
@@ -62,7 +74,7 @@ impl Server {
         figures.begin(
             "redis_request_duration_seconds",
             Kind::Histogram,
-            "Time for which clients waited for a command, by family.",
+            "Time that clients waited for a reply, by command family.",
         );
         families.iter().for_each(|(family, all)| figures.durations(&[("family", family)], all));
     }

@@ -269,8 +269,8 @@ impl Registry {
             return Ok(());
         }
         Err(Reply::err(format!(
-            "client {id} is of another node, or of this one before it restarted; send this to the \
-             address of that client's node"
+            "client {id} is connected to another node, or was connected to this node before a \
+             restart; send this command to the node that the client is connected to"
         )))
     }
 

@@ -19,9 +19,13 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("hash-max-listpack-value", "64", ENCODINGS),
     ("hash-max-ziplist-entries", "512", ENCODINGS),
     ("hash-max-ziplist-value", "64", ENCODINGS),
-    ("latency-tracking", "yes", "INFO latencystats is always there"),
-    ("latency-tracking-info-percentiles", "50 99 99.9", "INFO latencystats has no others"),
-    (KEY_EVENTS, "", "all nodes share it: set it by itself, outside of MULTI"),
+    ("latency-tracking", "yes", "INFO latencystats is always enabled"),
+    ("latency-tracking-info-percentiles", "50 99 99.9", "INFO latencystats has fixed percentiles"),
+    (
+        KEY_EVENTS,
+        "",
+        "this setting is cluster-wide: set it in a separate command, outside of MULTI",
+    ),
     ("replica-read-only", "no", "writes are forwarded to the leader"),
     ("replicaof", "", ELECTED),
     ("save", "", LOGGED),
@@ -31,16 +35,18 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("slave-read-only", "no", "writes are forwarded to the leader"),
     ("slaveof", "", ELECTED),
     ("tls-port", "0", "TLS uses the same port: start the node with a certificate"),
-    ("unixsocket", "", "there are no Unix sockets"),
+    ("unixsocket", "", "Unix sockets are not supported"),
     ("zset-max-listpack-entries", "128", ENCODINGS),
     ("zset-max-listpack-value", "64", ENCODINGS),
     ("zset-max-ziplist-entries", "128", ENCODINGS),
     ("zset-max-ziplist-value", "64", ENCODINGS),
 ];
 
-const LOGGED: &str = "every write is synced to the log of a majority before it is answered";
+const LOGGED: &str =
+    "every write is synced to the log on a majority of voters before it is acknowledged";
 const ELECTED: &str = "the nodes of a cluster elect their leader";
-const ENCODINGS: &str = "OBJECT ENCODING names what Redis would use by default";
+const ENCODINGS: &str =
+    "OBJECT ENCODING always reports the encoding that Redis would use by default";
 const SHARED: &str = "it is the same for all nodes and versions";
 
 /// The settings that only a new version or a restart changes.
@@ -60,7 +66,7 @@ pub(crate) fn why_fixed(name: &str) -> &'static str {
     match FIXED.iter().find(|(fixed, ..)| *fixed == name) {
         Some((_, _, why)) => why,
         None if matches!(name, "databases" | "proto-max-bulk-len") => SHARED,
-        None => "it is chosen when the node starts",
+        None => "it can only be set at startup",
     }
 }
 

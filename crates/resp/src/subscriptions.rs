@@ -45,8 +45,9 @@ impl Subscriptions {
         topics: &[Topic],
     ) -> Result<(), Error> {
         if self.topics.len() + topics.len() > SUBSCRIPTIONS_MAX {
-            let reason =
-                format!("a connection has at most {SUBSCRIPTIONS_MAX} subscriptions; use patterns");
+            let reason = format!(
+                "a connection can have at most {SUBSCRIPTIONS_MAX} subscriptions; use patterns"
+            );
             return Err(Error::Overloaded { reason: reason.into() });
         }
         self.subscriber.get_or_insert_with(|| channels.enter()).subscribe(topics)

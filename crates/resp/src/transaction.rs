@@ -77,12 +77,13 @@ impl Multi {
         watched_bytes: usize,
     ) -> Result<(), Reply> {
         if self.queued.len() >= TRANSACTION_COMMANDS_MAX {
-            let text = format!("a transaction has at most {TRANSACTION_COMMANDS_MAX} commands");
+            let text =
+                format!("a transaction can have at most {TRANSACTION_COMMANDS_MAX} commands");
             return Err(Reply::err(text));
         }
         let bytes = args.payload_bytes() + args.len() * size_of::<quorate_api::Span>();
         if watched_bytes + self.bytes + bytes > COMMAND_BYTES_MAX {
-            let text = format!("a transaction has at most {COMMAND_BYTES_MAX} bytes");
+            let text = format!("a transaction can have at most {COMMAND_BYTES_MAX} bytes");
             return Err(Reply::err(text));
         }
         self.bytes += bytes;
@@ -264,7 +265,9 @@ impl Splice {
         };
         let remote = self.parts.iter().filter(|part| part.by.is_node()).count();
         if replies.len() != remote {
-            return Err(Error::unknown("the node's answer does not fit the transaction"));
+            return Err(Error::unknown(
+                "the node returned an unexpected response to the transaction",
+            ));
         }
         if self.is_remote() {
             return Ok(Reply::Array(replies));

@@ -42,7 +42,8 @@ pub enum Value {
 /// Describes a byte that can't begin a reply.
 fn strange(byte: u8) -> String {
     if byte == b'H' {
-        return "the answer is HTTP, not the Redis protocol: that port takes HTTP only".to_owned();
+        return "the response is HTTP, not the Redis protocol: that port accepts HTTP only"
+            .to_owned();
     }
     format!("unexpected byte {byte:#04x} at the start of a reply")
 }
@@ -248,7 +249,7 @@ mod tests {
     #[test]
     fn an_answer_in_http_is_known_for_what_it_is() {
         let error = decode(b"HTTP/1.1 400 Bad Request\r\n").unwrap_err();
-        assert!(error.to_string().contains("that port takes HTTP only"), "{error}");
+        assert!(error.to_string().contains("that port accepts HTTP only"), "{error}");
         assert_eq!(
             ValueError::ArgumentKind(b'x').to_string(),
             "unexpected byte 0x78 at the start of a reply"

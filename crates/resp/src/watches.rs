@@ -50,7 +50,7 @@ impl Watches {
     /// Checks that `count` more keys with `bytes` in all may be watched.
     pub(crate) fn check(&self, count: usize, bytes: usize) -> Result<(), Reply> {
         if self.keys.len() + count > WATCHES_MAX || self.bytes + bytes > COMMAND_BYTES_MAX {
-            return Err(Reply::err(format!("a connection watches at most {WATCHES_MAX} keys")));
+            return Err(Reply::err(format!("a connection can watch at most {WATCHES_MAX} keys")));
         }
         Ok(())
     }

@@ -178,7 +178,7 @@ impl Api for Router {
         let mut figures = root.figures_with(&self.status(), &durations);
         figures.gauge_if_known(
             "cores",
-            "With shards: the cores that the node may use.",
+            "Number of CPU cores that the node may use. Only reported in a sharded cluster.",
             self.cores,
         );
         figures

@@ -82,7 +82,8 @@ impl Coverage {
         // backup settings.
         let has_leader = replica.leader().is_some_and(|leader| is_present(replica, leader));
         let can_judge = has_leader && !local.is_shard() && replica.format() >= FORMAT;
-        let found = if can_judge { self.find_lapses(local, replica, table, stalls) } else { Vec::new() };
+        let found =
+            if can_judge { self.find_lapses(local, replica, table, stalls) } else { Vec::new() };
         self.seen_since.retain(|lapse, _| found.contains(lapse));
         let slowest = replica.members().iter().map(|(node, _)| gossip_interval.of(node)).max();
         let delay = REPORTED_AFTER + REPORT_INTERVAL * slowest.unwrap_or(1);
@@ -98,7 +99,13 @@ impl Coverage {
         self.holders.dedup();
     }
 
-    fn find_lapses(&mut self, local: &LocalNode, replica: &Replica, table: &Table, stalls: &Stalls) -> Vec<Lapse> {
+    fn find_lapses(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        table: &Table,
+        stalls: &Stalls,
+    ) -> Vec<Lapse> {
         let history = local.backup_history(replica);
         if let Some(last) = &history.last
             && self.creator.is_none_or(|(at_ms, _)| at_ms != last.at_ms)
@@ -111,14 +118,18 @@ impl Coverage {
             return self.find_abandoned(&history, replica);
         }
         // A shard without a leader accepts no writes, and has an alarm of its own.
-        let is_unarchived = |row: &Row| {
-            row.status.leader != 0
-                && !row.status.members.iter().any(|it| self.is_archiver(replica, &it.id) && !row.stalled.contains(&it.id))
-        };
+        let is_unarchived =
+            |row: &Row| {
+                row.status.leader != 0
+                    && !row.status.members.iter().any(|it| {
+                        self.is_archiver(replica, &it.id) && !row.stalled.contains(&it.id)
+                    })
+            };
         let unarchived = table.shards.iter().filter(|(_, row)| is_unarchived(row));
         let mut lapses = Vec::from_iter(unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)));
         // A stalled member has archived all entries that it knows of, so it raises no alarm itself.
-        let mut archivers = self.locations.iter().filter(|(_, (_, location))| *location != NO_ARCHIVE);
+        let mut archivers =
+            self.locations.iter().filter(|(_, (_, location))| *location != NO_ARCHIVE);
         if stalls.has_healthy_majority() && archivers.all(|(node, _)| stalls.is_stalled(*node)) {
             lapses.push(Lapse::StalledArchivers);
         }
@@ -171,8 +182,8 @@ impl Coverage {
     /// its reachable members has the archive settings.
     pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
         if self.lapses.contains(&Lapse::StalledArchivers) {
-            let cause = "writes are no longer archived, because every member with archive-every has \
-                         stopped storing new entries, for example because its disk is full";
+            let cause = "writes are no longer archived, because every member with archive-every \
+                has stopped storing new entries, for example because its disk is full";
             return Some((cause.to_owned(), advice("all members")));
         }
         if self.lapses.contains(&Lapse::Archive) {
@@ -186,8 +197,8 @@ impl Coverage {
         }
         let holders = self.holders.join(", ");
         let cause = format!(
-            "writes to {} are not archived with the other groups, because the members on \
-             {holders} have no archive-every, have a different backup-to, or are unreachable or stalled",
+            "writes to {} are not archived with the other groups, because the members on {holders} \
+             have no archive-every, have a different backup-to, or are unreachable or stalled",
             name_groups(&shards, usize::MAX)
         );
         Some((cause, advice(&holders)))

@@ -245,7 +245,7 @@ impl Attempt {
         let Mark { index, digest, timestamp_ms, .. } = end;
         let cluster = self.node.with(|it| it.local.identity.cluster);
         let term = self.step(|_, replica| replica.group()?.term_at(index))?;
-        let term = term.ok_or_else(|| unreadable("it was cut"))?;
+        let term = term.ok_or_else(|| unreadable("the required entries have been truncated"))?;
         let header = Header { cluster, group: GROUP.0, index, term, timestamp_ms, taken_ms: 0 };
         let (writer, mut piece) = EntryWriter::new(&header, after).map_err(|it| it.to_string())?;
         let mut writer = Some(Box::new(writer));

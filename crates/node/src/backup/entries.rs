@@ -164,7 +164,7 @@ impl<'a> EntryReader<'a> {
         let kind = head.get_u8();
         let bytes = head.get_u32_le() as usize;
         if bytes > ENTRY_BYTES_MAX {
-            return Err(damage(format!("entry {} can't be so long", self.index)));
+            return Err(damage(format!("entry {} has an invalid length", self.index)));
         }
         Ok(Some(LogEntry { index: self.index, term: Term(term), kind, data: self.take(bytes)? }))
     }
@@ -177,7 +177,7 @@ impl<'a> EntryReader<'a> {
         while self.entry()?.is_some() {}
         let digest = self.take(DIGEST_BYTES)?.get_u64_le();
         if !self.block.is_empty() || self.unpacker.block()?.is_some() {
-            return Err(damage("it has more entries than its header says"));
+            return Err(damage("the file contains more entries than its header declares"));
         }
         Ok(digest)
     }

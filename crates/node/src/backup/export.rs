@@ -51,7 +51,9 @@ impl ChunkSource for ExportStream {
                 }
                 Err(RdbError::State(error)) => Err(error.into()),
                 Err(RdbError::NoForm(what)) => {
-                    let reason = format!("{what}; name another server with `quorate export --for`");
+                    let reason = format!(
+                        "{what}; choose a different target server with `quorate export --for`"
+                    );
                     let last = self.file.break_off(&reason);
                     self.stage = Stage::Aborted(reason);
                     Ok(Some(last.into()))
@@ -93,7 +95,8 @@ fn begin(node: Node, export: Export) -> Result<Backup, Error> {
         let running = Arc::strong_count(&driver.exports) - 1;
         assert!(running <= EXPORTS_MAX, "every export is admitted by the check below");
         if running == EXPORTS_MAX {
-            let reason = format!("this node is sending {EXPORTS_MAX} RDB files already");
+            let reason =
+                format!("this node is already sending {EXPORTS_MAX} RDB files, which is the limit");
             return Err(Error::Overloaded { reason: reason.into() });
         }
         let replica = &driver.replica;

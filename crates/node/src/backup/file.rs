@@ -87,19 +87,25 @@ pub enum BackupError {
     #[error("can't read the backup: {0}")]
     Io(#[source] io::Error),
     /// The file is not a Quorate backup.
-    #[error("this is no backup of Quorate")]
+    #[error("this file is not a Quorate backup")]
     Foreign,
     /// The file contains archived log entries instead of a full backup.
-    #[error("this is a file of an archive: name its directory or prefix, and a target in it")]
+    #[error(
+        "this file is part of a log archive, not a full backup: specify the archive's directory or \
+         prefix, and the point to restore to"
+    )]
     Entries,
     /// The file has a format or kind that this version does not support.
-    #[error("the backup has {0}, which this version does not know; use the version that made it")]
+    #[error(
+        "the backup has {0}, which this version does not support; use the Quorate version that \
+         created the backup"
+    )]
     Version(String),
     /// The file is corrupt.
-    #[error("the backup is damaged: {0}; nothing of it can be trusted")]
+    #[error("the backup is damaged: {0}; none of its data can be trusted")]
     Damage(String),
     /// The file is truncated.
-    #[error("the backup is not whole: it ends early")]
+    #[error("the backup is incomplete: it ends early")]
     Short,
     /// The supplied encryption keys do not match the file. The file itself may be intact.
     #[error("{0}")]
@@ -170,7 +176,7 @@ impl Header {
             (FULL, Index(0)) => Kind::State,
             (WITH_SHARDS, Index(0)) => Kind::WithShards,
             (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
-            _ => return Err(damage("its base index does not fit")),
+            _ => return Err(damage("the header has an invalid base index")),
         };
         if format != FORMAT_WITHOUT_TIME {
             header.taken_ms = number()?;
@@ -327,9 +333,9 @@ impl<'a> Unpacker<'a> {
         let (Contents { header, .. }, kind) =
             self.read_header().map_err(|it| self.add_shard_name(it))?;
         if kind != Kind::State || !self.contents.matches_part(shard, &header) {
-            return Err(
-                self.add_shard_name(damage("its part is of another shard or another backup"))
-            );
+            return Err(self.add_shard_name(damage(
+                "its section of the file belongs to another shard or another backup",
+            )));
         }
         self.part.header = header;
         Ok(())
@@ -340,8 +346,10 @@ impl<'a> Unpacker<'a> {
         let what = match error {
             error if self.contents.shards.is_empty() => return error,
             BackupError::Damage(what) => what,
-            BackupError::Short => "it ends early".to_owned(),
-            BackupError::Foreign => "its part does not begin as a backup".to_owned(),
+            BackupError::Short => "the file ends early".to_owned(),
+            BackupError::Foreign => {
+                "its section of the file does not start with a backup header".to_owned()
+            }
             error => return error,
         };
         damage(format!("{}: {what}", self.part.shard.name()))
@@ -428,7 +436,7 @@ impl<'a> Unpacker<'a> {
         let raw_bytes = self.read_u32()?;
         let stored_crc = self.read_u32()?;
         if packed_bytes > PACKED_BYTES_MAX || raw_bytes as usize > BLOCK_BYTES {
-            return Err(wrong("it can't be so long"));
+            return Err(wrong("its length is invalid"));
         }
         let packed = self.take(packed_bytes as usize)?;
         if checksum(number, &packed) != stored_crc {
@@ -437,7 +445,7 @@ impl<'a> Unpacker<'a> {
         let raw = self.zstd.decompress(&packed, raw_bytes as usize);
         let raw = raw.map_err(|_| wrong("it can't be decompressed"))?;
         if raw.len() != raw_bytes as usize {
-            return Err(wrong("it has another length than it says"));
+            return Err(wrong("its actual length does not match the declared length"));
         }
         self.part.blocks += 1;
         self.part.raw_bytes += raw.len() as u64;
@@ -450,14 +458,14 @@ impl<'a> Unpacker<'a> {
         let stored_crc = self.read_u32()?;
         let trailer = self.take(TRAILER_BYTES)?;
         if crc32c::crc32c(&trailer) != stored_crc {
-            return Err(damage("the end's checksum is wrong"));
+            return Err(damage("the trailer's checksum is wrong"));
         }
         let mut expected = Vec::with_capacity(TRAILER_BYTES);
         for number in [self.part.blocks, self.part.raw_bytes, self.part.hash.digest()] {
             expected.extend_from_slice(&number.to_le_bytes());
         }
         if trailer != expected {
-            return Err(damage("its end does not match its content"));
+            return Err(damage("the trailer does not match the file's contents"));
         }
         self.part.has_ended = true;
         if !self.is_last_part() {
@@ -470,7 +478,7 @@ impl<'a> Unpacker<'a> {
         // etcd's digest is not verified: our own checksums have already covered all data.
         let zeros = rest.iter().take_while(|byte| **byte == 0).count() as u64;
         if found > 0 && (found != padding + ETCD_DIGEST_BYTES || zeros < padding) {
-            return Err(damage("there are bytes behind its end"));
+            return Err(damage("the file has extra bytes after the trailer"));
         }
         self.file_bytes += found;
         Ok(())

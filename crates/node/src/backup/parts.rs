@@ -155,7 +155,7 @@ impl Node {
     pub(super) fn holding(&self) -> Result<Holding, Error> {
         let replica = &self.driver.borrow().replica;
         if !replica.has_state() {
-            return Err(Error::not_applied("this machine has not received its state yet"));
+            return Err(Error::not_applied("this node has not received its copy of the data yet"));
         }
         let map = replica.catalog().shard_map().cloned().unwrap_or_default();
         Ok(Holding { slots: replica.catalog().slots().count(), map })

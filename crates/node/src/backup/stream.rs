@@ -37,8 +37,8 @@ pub(super) enum StreamError {
     #[error("{0}")]
     Unrepresentable(String),
     #[error(
-        "the values that were overwritten meanwhile exceed the memory limit: read faster, pause \
-         the writers, or raise the limit"
+        "the old values of keys that were overwritten during the transfer exceed the memory limit: \
+         download faster, pause writes, or raise the limit"
     )]
     Memory,
 }
@@ -179,7 +179,7 @@ pub(super) fn freeze(node: &Node, reader: Reader) -> Result<(Header, BackupStrea
         let header = Header { cluster, group: GROUP.0, index, term, timestamp_ms, taken_ms };
         (header, driver.replica.keyspace().view())
     };
-    let failed = |error: io::Error| Error::not_applied(format!("begin a backup: {error}"));
+    let failed = |error: io::Error| Error::not_applied(format!("can't start the backup: {error}"));
     let (source, first_chunk) = BackupStream::new(&header, view, reader).map_err(failed)?;
     Ok((header, source, first_chunk))
 }
@@ -214,7 +214,7 @@ pub(crate) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     // A follower with a full disk forwards the read to the leader, so the local state can still be
     // stale.
     if session.seen_index() > driver.replica.applied().0 {
-        return Err(driver.replica.no_space("its state lacks recent writes"));
+        return Err(driver.replica.no_space("its data is missing recent writes"));
     }
     Ok(())
 }

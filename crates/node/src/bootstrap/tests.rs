@@ -33,18 +33,21 @@ fn waits_for(own: &NodeInfo, others: &[NodeInfo]) -> String {
 
 #[test]
 fn a_node_waits_for_as_many_as_it_expects() {
-    assert_eq!(waits_for(&info(1), &[info(3)]), "2 of 3 nodes are there: n1, n3");
-    assert!(waits_for(&info(1), &[info(2), info(3), info(4)]).contains("4 nodes are there"));
+    assert_eq!(waits_for(&info(1), &[info(3)]), "2 of 3 nodes found: n1, n3");
+    assert!(waits_for(&info(1), &[info(2), info(3), info(4)]).contains("4 nodes found"));
     let waiting = NodeInfo { expect: 0, ..info(2) };
-    assert_eq!(waits_for(&info(1), &[waiting]), "1 of 3 nodes are there: n1");
+    assert_eq!(waits_for(&info(1), &[waiting]), "1 of 3 nodes found: n1");
 }
 
 #[test]
 fn what_does_not_fit_together_is_named() {
     let five = NodeInfo { expect: 5, ..info(2) };
-    assert!(waits_for(&info(1), &[five, info(3)]).contains("n2 expects 5 nodes, this node 3"));
+    assert!(
+        waits_for(&info(1), &[five, info(3)])
+            .contains("n2 expects 5 nodes, but this node expects 3")
+    );
     let duplicate = NodeInfo { name: "n1".to_owned(), ..info(2) };
-    assert!(waits_for(&info(1), &[duplicate, info(3)]).contains("called \"n1\" as well"));
+    assert!(waits_for(&info(1), &[duplicate, info(3)]).contains("same id as this node, \"n1\""));
     let bound = NodeInfo { pledge: ClusterId(77), ..info(2) };
     assert!(
         waits_for(&info(1), &[bound.clone(), info(3)]).contains("empty their data directories")
@@ -208,8 +211,10 @@ fn while_no_disk_is_lost_all_can_still_start_wherever_they_are() {
 #[test]
 fn nodes_agree_on_the_number_of_shards_before_they_pledge() {
     let with = |number, shards| NodeInfo { sharding: Sharding::Root { shards }, ..info(number) };
-    assert!(waits_for(&with(1, 4), &[with(2, 4), with(3, 8)]).starts_with("n3 is started with 8"));
-    assert!(waits_for(&info(1), &[with(2, 4), info(3)]).starts_with("n2 is started with 4"));
+    assert!(
+        waits_for(&with(1, 4), &[with(2, 4), with(3, 8)]).starts_with("n3 is configured with 8")
+    );
+    assert!(waits_for(&info(1), &[with(2, 4), info(3)]).starts_with("n2 is configured with 4"));
     let pledge = |shards| decide(&with(1, shards), &seen(&[with(2, shards), with(3, shards)]), 3);
     assert!(matches!(pledge(4), Step::Pledge(_)) && pledge(4) != pledge(8));
 }

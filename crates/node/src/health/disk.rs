@@ -91,7 +91,7 @@ impl DiskWatch {
                 "the disk is full or too small for more data, or was a moment ago".to_owned(),
             );
         }
-        let text = || format!("a write of the log takes up to {}", duration::rounded(delay));
+        let text = || format!("writes to the Raft log take up to {}", duration::rounded(delay));
         (delay >= SLOW).then(text)
     }
 

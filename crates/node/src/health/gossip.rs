@@ -460,7 +460,8 @@ impl Gossip {
             format!(": {name} can't be reached")
         } else if self.has_untrusted_clock(node) {
             format!(
-                ": the clock of {name} is far from the others', or it knows too few of theirs yet"
+                ": the clock of {name} differs too much from the other members' clocks, or has not \
+                 been compared with enough of them yet"
             )
         } else if self.disk_delay(node) >= SLOW {
             format!(": the disk of {name} is slow or full")

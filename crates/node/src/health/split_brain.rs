@@ -42,9 +42,9 @@ const LISTED_NODES_MAX: usize = 4;
 /// member redials an unreachable peer every few seconds.
 const CALLER_RETENTION: Duration = Duration::from_secs(30);
 
-const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty their data \
-    directories and start them again: they join it. If this node is meant to be alone, start it \
-    without the settings bootstrap-expect, peers and join";
+const WAY_OUT: &str = "Choose one cluster to keep. Stop all nodes outside that cluster, empty \
+    their data directories and start them again, so that they join it. To run this node as a \
+    single-node cluster instead, start it without the bootstrap-expect, peers and join settings";
 
 /// The reason why a member rejects all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,16 +233,16 @@ impl SplitBrain {
 fn explain(cause: Cause) -> String {
     match cause {
         Cause::ExpectsMembers(nodes) => format!(
-            "this node is alone, which is no majority of the {nodes} nodes that it expects: its \
-             data directory has a cluster of its own. {WAY_OUT}"
+            "this node is alone in its cluster, and so is not a majority of the {nodes} nodes that \
+             it expects: its data directory contains a separate single-node cluster. {WAY_OUT}"
         ),
         Cause::OtherCluster => format!(
-            "this node is alone and a peer is in another cluster, so it is no majority of the \
-             nodes that were meant to be one. {WAY_OUT}"
+            "this node is alone in its cluster and a peer is in another cluster, so this node is \
+             not a majority of the intended cluster. {WAY_OUT}"
         ),
-        Cause::NotProbedYet => {
-            "this node is alone, and is looking whether its peers are in another cluster".to_owned()
-        }
+        Cause::NotProbedYet => "this node is alone in its cluster, and is still checking whether \
+            its peers are in another cluster"
+            .to_owned(),
         Cause::TakenOver(by) => take_over::explain(by),
     }
 }

@@ -48,8 +48,9 @@ impl DuplicateDetector {
         match other.filter(|other| other.run != info.run && other.connections > 0) {
             None => Ok(()),
             Some(other) => Err(format!(
-                "another process runs as {} at {}; stop one of them, and never start a copy of a \
-                 data directory (`quorate inspect` shows what is in it)",
+                "another process is already running as {} at {}; stop one of the two processes, \
+                 and never start a node on a copy of a data directory (use `quorate inspect` to \
+                 examine a copy)",
                 info.name, other.addr
             )),
         }

@@ -32,14 +32,14 @@ impl Membership {
             return Err(format!("this node has stopped: {reason}"));
         }
         if info.cluster.0 == 0 || info.node.0 == 0 {
-            return Err("the caller is in no cluster; it must join first".to_owned());
+            return Err("the connecting node is in no cluster; it must join first".to_owned());
         }
         check_caller(local, replica, info)?;
         let is_ours = local.identity.cluster == info.cluster || local.is_parent(info);
         if local.identity.cluster.0 != 0 && !is_ours {
             return Err(format!(
-                "this node belongs to cluster {}, the caller to {}: one of them has the wrong \
-                 address",
+                "this node belongs to cluster {}, but the connecting node belongs to cluster {}: \
+                 one of them is configured with the wrong address",
                 local.identity.cluster, info.cluster
             ));
         }
@@ -58,12 +58,18 @@ impl Membership {
         // Two attempts to split off the same shard share a cluster ID and may reuse node IDs, so a
         // shard member also checks the data directory ID.
         if local.is_shard() && hello.to_instance != local.identity.instance {
-            return Err(format!("{ANOTHER_MEMBER} {} with another directory", replica.node()));
+            return Err(format!(
+                "{ANOTHER_MEMBER} {}, but with a different data directory than expected",
+                replica.node()
+            ));
         }
         let member = replica.members().get(info.node);
         if member.is_some_and(|member| member.instance != info.instance) {
             let name = replica.name_of(info.node);
-            return Err(format!("the member {name} has another data directory than the caller"));
+            return Err(format!(
+                "the connecting node claims to be member {name}, but has a different data \
+                 directory"
+            ));
         }
         self.processes.check_duplicate(info.node, info)?;
         self.check_log(replica, info)?;
@@ -90,8 +96,8 @@ impl Membership {
         match seen {
             Some(seen) if info.last.0 < seen.matched && !info.in_doubt => Err(format!(
                 "{0} has acknowledged entries up to {1}, but its log ends at {2}: its disk has \
-                 gone back. Empty its data directory, start it, and run: \
-                 `quorate member replace {0}`",
+                 reverted to an older state. Empty its data directory, start it, and run: `quorate \
+                 member replace {0}`",
                 info.name, seen.matched, info.last.0
             )),
             _ => {

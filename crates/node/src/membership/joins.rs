@@ -88,7 +88,13 @@ impl Membership {
             if self.is_gone(replica, info.node) {
                 return respond(reply_to, refused(REMOVED));
             }
-            return respond(reply_to, Err(Error::not_applied("the node is about to leave; wait")));
+            return respond(
+                reply_to,
+                Err(Error::not_applied(
+                    "the node is being removed from the cluster; wait until the removal is \
+                     complete",
+                )),
+            );
         }
         if info.node >= members.next_node() && info.cluster.0 != 0 {
             // A newer leader must have assigned this node ID. Don't assign the node a second ID.
@@ -98,8 +104,8 @@ impl Membership {
         // already validated the node.
         if members.name_was_used(&info.name) && !local.is_shard() {
             let text = format!(
-                "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another \
-                 id",
+                "a node called {:?} has been a member before, and {NAMES_ARE_FOR_LIFE}; choose \
+                 another id",
                 info.name
             );
             return respond(reply_to, refused(text));
@@ -127,7 +133,10 @@ impl Membership {
                     tracing::debug!(%error, "change of members has to wait");
                 }
                 replica.wake();
-                let text = format!("the silent spare {name} is being removed first; retry");
+                let text = format!(
+                    "the unreachable spare {name} is being removed so that the new node can join; \
+                     retry"
+                );
                 return respond(reply_to, Err(Error::not_applied(text)));
             }
             Some(old) if !info.learner => info.replaces = old,
@@ -196,13 +205,14 @@ impl Membership {
             && !local.is_shard()
         {
             return Err(format!(
-                "member {name:?} has the address {addr}; give the new node its own, or let it take \
-                 that member's place: `quorate member replace {name}`{}",
+                "member {name:?} already has the address {addr}; give the new node a different \
+                 address, or replace that member with the new node: `quorate member replace \
+                 {name}`{}",
                 policy_hint(replica, node, info)
             ));
         }
         if members.len() >= MEMBERS_MAX {
-            return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
+            return Err(format!("a cluster can have at most {MEMBERS_MAX} members"));
         }
         Ok(())
     }
@@ -231,7 +241,7 @@ impl Membership {
             let command = format!("quorate member replace {name} {addr}");
             return Err(refused(format!(
                 "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
-                 has lost its data, let the new node take its place: `{}`{}",
+                 has lost its data, replace it with the new node: `{}`{}",
                 command.trim_end(),
                 policy_hint(replica, old, info)
             )));
@@ -265,8 +275,7 @@ impl Membership {
             return respond(
                 reply_to,
                 Err(Error::not_applied(
-                    "the member has just left; check the \
-                members",
+                    "the member has just left the cluster; check the member list",
                 )),
             );
         };
@@ -277,16 +286,17 @@ impl Membership {
         let name = &row.name;
         if node == old {
             let text = format!(
-                "{name} can't take its own place: it is a member and has its data directory. Give \
-                 the address of a new node that waits"
+                "{name} can't replace itself: it is a member and still has its data directory. \
+                 Specify the address of a new node that is waiting to join"
             );
             return respond(reply_to, refused(text));
         }
         if replica.configuration().is_voter(node) {
-            let gone = members.get(old).map_or("the other", |member| member.name.as_str());
+            let gone = members.get(old).map_or("NAME", |member| member.name.as_str());
             let text = format!(
-                "{name} is a voter already, and can't replace another one: give the address of a \
-                 node without one, or go on with fewer voters (`quorate member remove {gone}`)"
+                "{name} is already a voter, so it can't replace another voter: specify the address \
+                 of a non-voting node, or continue with fewer voters (`quorate member remove \
+                 {gone}`)"
             );
             return respond(reply_to, refused(text));
         }
@@ -330,7 +340,10 @@ fn policy_hint(replica: &Replica, old: NodeId, info: &NodeInfo) -> String {
     match members.policy() {
         Some(policy) if may_vote && !info.learner && info.cluster.0 == 0 => {
             let after = duration::show(policy.replace_after);
-            format!(". The policy does that when the member has been silent for {after}")
+            format!(
+                ". The member policy does this automatically once the member has been unreachable \
+                 for {after}"
+            )
         }
         Some(_) | None => String::new(),
     }
@@ -345,7 +358,10 @@ fn check_compatibility(
 ) -> Result<(), String> {
     let own = local.identity.cluster;
     if info.cluster.0 != 0 && info.cluster != own {
-        return Err(format!("the node belongs to cluster {}, this is {own}", info.cluster));
+        return Err(format!(
+            "the joining node belongs to cluster {}, but this is cluster {own}",
+            info.cluster
+        ));
     }
     if info.pledge.0 != 0 && info.pledge != own {
         return Err(format!(
@@ -367,8 +383,8 @@ pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String
     (member.instance == info.instance && !stays).then(|| {
         let name = &member.name;
         format!(
-            "{name} is a member that has a vote, or is about to get one; \
-             `quorate member demote {name}` makes it a learner"
+            "{name} is already a member, and is a voter or about to become one; use `quorate \
+             member demote {name}` to make it a learner"
         )
     })
 }
@@ -381,7 +397,7 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     }
     let members = replica.members();
     let Some(member) = members.get(old) else {
-        return Err("the node that is to be replaced is no member any more".to_owned());
+        return Err("the node to be replaced is no longer a member".to_owned());
     };
     // When shards are distributed across nodes, a spare of the root group can be a voter in shards,
     // and so can be replaced like a voter.
@@ -389,7 +405,8 @@ fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, St
     if !replica.configuration().is_voter(old) && !has_shards {
         let name = &member.name;
         return Err(format!(
-            "{name} is no voter, so it can't be replaced; remove it and add the new one"
+            "{name} is not a voter, so it can't be replaced; remove it and add the new node \
+             instead"
         ));
     }
     check_no_successor(replica, old, member).map(|()| DesiredRole::Replaces(old))
@@ -401,7 +418,7 @@ fn check_no_successor(replica: &Replica, old: NodeId, member: &Member) -> Result
     let replaces_old = DesiredRole::Replaces(old);
     match replica.members().iter().find(|(_, other)| other.desired_role == replaces_old) {
         Some((_, successor)) => {
-            Err(format!("{} is about to take the place of {} already", successor.name, member.name))
+            Err(format!("{} is already replacing {}", successor.name, member.name))
         }
         None => Ok(()),
     }

@@ -78,7 +78,7 @@ pub(super) fn check_caller(
     caller: &NodeInfo,
 ) -> Result<(), String> {
     if is_unknown_learner(replica, caller) {
-        return Err(format!("{IN_A_SPLIT}the caller is no learner that this node knows"));
+        return Err(format!("{IN_A_SPLIT}the connecting node is not a known learner"));
     }
     if local.is_parent(caller) && !replica.is_forking() {
         return Err(format!("{IN_A_SPLIT}this learner has become a member of the new shard"));
@@ -147,13 +147,16 @@ impl Membership {
             return respond(reply_to, Ok(AdminReply::Done));
         }
         let Some(record) = record.filter(|it| it.stage == Stage::Joining) else {
-            let why = "the split has not begun yet, or takes no learners any more";
+            let why = "the split has not started yet, or no longer accepts learners";
             return respond(reply_to, Err(Error::not_applied(why)));
         };
         if !record.plan.machines.contains(&info.name) {
             return respond(
                 reply_to,
-                refused(format!("the split has no place for {:?}", info.name)),
+                refused(format!(
+                    "node {:?} is not one of the nodes chosen for the new shard",
+                    info.name
+                )),
             );
         }
         if info.node >= replica.members().next_node() {
@@ -178,7 +181,8 @@ impl Membership {
                     tracing::debug!(%error, "change of members has to wait");
                 }
                 replica.wake();
-                let why = "the earlier learner of this machine is dropped first; retry";
+                let why =
+                    "this node's previous learner for the split is being removed first; retry";
                 respond(reply_to, Err(Error::not_applied(why)));
             }
             None => {

@@ -26,10 +26,10 @@ pub(crate) fn check_majority_without(
     let names: Vec<_> = missing.into_iter().map(name).collect();
     Err(format!(
         "without {} no majority of the voters would be reachable, because {} can't be reached now; \
-         bring the others back first, or replace them (`quorate member replace`). With force \
-         (`quorate member ... --force`, ?force=true over HTTP) it is done anyway: then nothing is \
-         answered until a majority is back, and if they never come back, only `quorate recover` \
-         helps",
+         restart the unreachable voters first, or replace them (`quorate member replace`). You can \
+         force the change (`quorate member ... --force`, ?force=true over HTTP), but the cluster \
+         is then unavailable until a majority is back. If those voters never return, only `quorate \
+         recover` can restore service",
         name(node),
         names.join(", "),
     ))

@@ -275,7 +275,7 @@ impl Hub {
         publication.publisher = Some(publisher);
         state.published.push(publication);
         state.wake();
-        let stopped = |_| Error::unknown("the node has stopped while it delivered the message");
+        let stopped = |_| Error::unknown("the node stopped while delivering the message");
         Told::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
     }
 

@@ -207,7 +207,7 @@ pub struct EventReader {
 /// Fails if this member is lagging or has stopped, because it would deliver events late or never.
 fn check_current(Driver { replica, health, .. }: &Driver) -> Result<(), Error> {
     if replica.stopped().is_some() || health.isolation.catching_up.has(replica, replica.node()) {
-        return Err(Error::not_applied("its member is behind the others"));
+        return Err(Error::not_applied("its replica of the shard is lagging or has stopped"));
     }
     Ok(())
 }
@@ -259,7 +259,11 @@ impl Node {
         let buffer = &driver.channels.0.borrow().event_buffer;
         let replica = &driver.replica;
         let after = buffer.start_position(start, replica.applied(), replica.is_leading());
-        let after = after.ok_or_else(|| Error::not_applied("its member lacks some events"))?;
+        let after = after.ok_or_else(|| {
+            Error::not_applied(
+                "its replica of the shard is missing some of the requested keyspace events",
+            )
+        })?;
         Ok(EventReader {
             node: self.clone(),
             new_events: buffer.readers.subscribe(),

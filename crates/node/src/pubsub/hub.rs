@@ -337,8 +337,8 @@ impl Subscriber for LocalSubscriber {
         let mut state = self.hub.0.borrow_mut();
         let added_bytes: usize = new.iter().map(|topic| cost(topic)).sum();
         if state.subscription_bytes + added_bytes > SUBSCRIPTION_BYTES_MAX {
-            let reason =
-                "this node has no memory for more subscriptions; use patterns, or another node";
+            let reason = "this node has reached its memory limit for subscriptions; subscribe to \
+                patterns instead, or use another node";
             return Err(Error::Overloaded { reason: reason.into() });
         }
         for topic in new {

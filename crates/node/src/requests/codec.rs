@@ -140,7 +140,8 @@ pub fn encode_outcome(outcome: &Result<AdminReply, Error>) -> Bytes {
 /// Decodes the response to a forwarded request. A malformed response becomes an "outcome unknown"
 /// error.
 pub fn decode_outcome(bytes: Bytes) -> Result<AdminReply, Error> {
-    read_outcome(bytes).unwrap_or_else(|_| Err(Error::unknown("the leader's answer can't be read")))
+    read_outcome(bytes)
+        .unwrap_or_else(|_| Err(Error::unknown("the leader's response can't be decoded")))
 }
 
 fn read_outcome(bytes: Bytes) -> Result<Outcome, DecodeError> {

@@ -25,8 +25,8 @@ use crate::shards::FIRST_FORMAT;
 pub(crate) fn lack_of_format(replica: &Replica) -> Option<String> {
     (replica.format() < FIRST_FORMAT).then(|| {
         format!(
-            "shards need cluster format {FIRST_FORMAT}, and the cluster writes {}: upgrade all \
-             members first",
+            "shards require cluster format {FIRST_FORMAT}, but the cluster uses format {}: upgrade \
+             all members first",
             replica.format()
         )
     })
@@ -46,21 +46,22 @@ pub(super) fn check_first_split(
     let is_unreachable = |node| node != replica.node() && !replica.is_reachable(node);
     if let Some((_, member)) = replica.members().iter().find(|(node, _)| is_unreachable(*node)) {
         return refused(format!(
-            "{} can't be reached, and the first split needs all members: bring it back, or \
-             remove it",
+            "{} can't be reached, and the first split requires all members: bring that member back \
+             online, or remove it",
             member.name
         ));
     }
     if let Some(name) = embedded.first() {
         return refused(format!(
-            "{name} runs inside of a program, and can't have shards: replace it by `quorate serve`"
+            "{name} is an embedded node, which does not support shards: replace it with a node \
+             that runs `quorate serve`"
         ));
     }
     let loads = machines.capacities(replica);
     let mut names = replica.members().iter().map(|(_, member)| &member.name);
     let without_load = names.find(|name| loads.iter().all(|load| load.name != **name));
     if let Some(name) = unheard.first().or(without_load) {
-        return Err(Error::not_applied(format!("{name} has not reported yet; retry")));
+        return Err(Error::not_applied(format!("{name} has not reported its status yet; retry")));
     }
     let history = replica.cross_slot_history();
     if !(is_forced || history.kinds().is_empty()) {
@@ -76,9 +77,9 @@ fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
         format!("{name} (last seen {ago} ago{separator}{example})")
     };
     format!(
-        "programs have used keys of several slots at once: {}. With shards, these requests fail \
-         with CROSSSLOT. Give such keys a common {{tag}}, or move the programs to a database other \
-         than 0. Then force the split, or wait until no such request was seen for {}",
+        "clients have sent requests with keys in several slots: {}. With shards, these requests \
+         fail with CROSSSLOT. Give such keys a common {{tag}}, or move these clients to a database \
+         other than 0. Then force the split, or wait until no such request has been seen for {}",
         Vec::from_iter(history.kinds().iter().map(describe)).join("; "),
         duration::rounded(CrossSlotHistory::RETENTION)
     )
@@ -93,17 +94,19 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
     let mut layout = match Layout::decode(bytes) {
         Ok(layout) => layout,
         Err(error) => {
-            return Action::Respond(refused(format!("this is no map of shards: {error}")));
+            return Action::Respond(refused(format!("invalid shard map: {error}")));
         }
     };
     if !replica.catalog().is_next(&layout) {
-        let why = "the map of shards has changed meanwhile; retry";
+        let why = "the shard map was changed concurrently; retry";
         return Action::Respond(Err(Error::not_applied(why)));
     }
     let in_progress = replica.layout().and_then(|layout| layout.split.as_ref());
     if let Some(plan) = layout.split.clone().filter(|plan| Some(plan) != in_progress) {
         if in_progress.is_some() {
-            return Action::Respond(refused("another split is under way: wait, or cancel it"));
+            return Action::Respond(refused(
+                "another split is in progress: wait for it to finish, or cancel it",
+            ));
         }
         if let Err(why) = check_plan(replica, &layout, &plan) {
             return Action::Respond(refused(why));
@@ -125,8 +128,9 @@ fn check_plan(replica: &Replica, layout: &Layout, plan: &Split) -> Result<(), St
     let Split { parent, child, slots, machines, .. } = plan;
     if layout.map.after(plan).is_none() {
         return Err(format!(
-            "{} can't give the slots {slots} to a shard {child}: that must be the next shard, and \
-             get all slots of the root, or some but not all of a shard",
+            "{} can't transfer the slots {slots} to shard {child}: the new shard must have the \
+             next unused number, and must receive either all slots of the root group, or some but \
+             not all slots of an existing shard",
             parent.name()
         ));
     }
@@ -135,7 +139,7 @@ fn check_plan(replica: &Replica, layout: &Layout, plan: &Split) -> Result<(), St
     }
     let count = BTreeSet::from_iter(machines).len();
     if count != machines.len() || !(1..=VOTERS_MAX).contains(&count) {
-        return Err(format!("a new shard needs 1 to {VOTERS_MAX} different machines"));
+        return Err(format!("a new shard requires 1 to {VOTERS_MAX} distinct nodes"));
     }
     Ok(())
 }

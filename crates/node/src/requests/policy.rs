@@ -18,8 +18,8 @@ pub(super) fn check_format(replica: &Replica) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a policy needs cluster format {POLICY_FORMAT}, and the cluster writes {}: upgrade all \
-         members first",
+        "a member policy requires cluster format {POLICY_FORMAT}, but the cluster uses format {}: \
+         upgrade all members first",
         replica.format()
     ))
 }
@@ -31,8 +31,8 @@ pub(super) fn set_policy(replica: &Replica, policy: Option<MemberPolicy>) -> Act
     }
     if policy.is_none() && has_placement(replica) {
         return Action::Respond(refused(
-            "the policy says how many voters each shard has, and the shards are spread over the \
-             machines: change its settings instead",
+            "the member policy can't be removed once shards have been balanced across nodes, \
+             because it defines how many voters each shard has: change its settings instead",
         ));
     }
     let checked = policy.as_ref().map_or(Ok(()), MemberPolicy::check);

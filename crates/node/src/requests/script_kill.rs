@@ -58,7 +58,7 @@ impl Requests {
             let outcome = if is_killed.await {
                 Ok(AdminReply::Done)
             } else {
-                refused("no script is executed")
+                refused("no script is running")
             };
             respond(reply_to, outcome);
         }));

@@ -77,7 +77,12 @@ impl Transfers {
                     return respond(reply_to, Ok(AdminReply::Done));
                 }
                 Some(node) if !replica.configuration().is_voter(node) => {
-                    return respond(reply_to, refused(format!("{name:?} has no vote (yet)")));
+                    return respond(
+                        reply_to,
+                        refused(format!(
+                            "{name:?} is not a voter (yet), so it can't become the leader"
+                        )),
+                    );
                 }
                 node => node,
             },
@@ -125,7 +130,8 @@ impl Transfers {
             }
             if now.since(pending.since) > transfer_timeout(replica.pace()) {
                 let why = gossip.explain_ineligibility(replica, pending.to);
-                let text = format!("the transfer did not happen{why}; the old leader goes on");
+                let text =
+                    format!("the leadership transfer timed out{why}; the leader is unchanged");
                 respond(pending.reply_to, Err(Error::not_applied(text)));
                 continue;
             }

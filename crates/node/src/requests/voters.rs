@@ -27,7 +27,9 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
     };
     let configuration = replica.configuration();
     if configuration.voters == [node] {
-        return Action::Respond(refused("the last voter can't leave: the data would be gone"));
+        return Action::Respond(refused(
+            "the last voter can't be removed, because the data would be lost",
+        ));
     }
     if configuration.is_voter(node)
         && let Err(why) = check_majority_without(replica, node, caution)
@@ -58,7 +60,7 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
     }
     if configuration.voters == [node] {
         return Action::Respond(refused(
-            "the last voter can't give its vote up: nobody could decide",
+            "the last voter can't be demoted, because a cluster needs at least one voter",
         ));
     }
     if is_voter {
@@ -88,13 +90,13 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     let policy = replica.members().policy();
     if let Some(policy) = policy.filter(|_| is_spare(replica, node)) {
         return Action::Respond(refused(format!(
-            "{} is a spare, and the policy has no vote for it ({policy}). Demote or replace a \
-             voter, or change the policy: `quorate member policy`",
+            "{} is a spare, and the member policy ({policy}) does not allow it to become a voter. \
+             Demote or replace a voter, or change the policy with `quorate member policy`",
             row.name
         )));
     }
     if configuration.voters.len() >= VOTERS_MAX && policy.is_none() {
-        return Action::Respond(refused(format!("a cluster has at most {VOTERS_MAX} voters")));
+        return Action::Respond(refused(format!("a cluster can have at most {VOTERS_MAX} voters")));
     }
     let step = if has_caught_up(replica, node) && policy.is_none() {
         MemberChange::Promote(node)

@@ -169,23 +169,27 @@ pub(crate) fn reconcile_config(
     let dir = config.data_dir.display();
     let why = match (config.sharding, identity.shards) {
         _ if shard == 0 && identity.shard != 0 => format!(
-            "{dir} is the directory of shard {}, which runs only with its root: give the data \
-             directory that has it below `shards`",
+            "{dir} is the directory of shard {}, which can't run on its own: specify the node's \
+             data directory, which contains the `shards` directory",
             identity.shard
         ),
         _ if shard != identity.shard => {
-            format!("{dir} is not the directory of shard {shard}: put the right one back")
+            format!(
+                "{dir} is not the directory of shard {shard}: move the correct directory back to \
+                 this path"
+            )
         }
         (Sharding::Shard { root, .. }, _)
             if !is_new && identity.cluster != cluster_of_shard(root, ShardId(shard)) =>
         {
             format!(
-                "{dir} belongs to another cluster than the directory above it: put the right one \
-                 back, or move it away to fetch the shard from the other machines"
+                "{dir} belongs to a different cluster than the data directory that contains it: \
+                 move the correct directory back, or move this directory away so that the node \
+                 fetches the shard from the other nodes"
             )
         }
         (Sharding::Unsupported, 1..) => format!(
-            "data directory {dir} has shards, and a node inside of a program can't run them: use \
+            "data directory {dir} has shards, but an embedded node does not support shards: use \
              `quorate serve`"
         ),
         (asked, found) if !is_new && let Err(why) = check_number(found, asked) => {
@@ -208,7 +212,8 @@ fn instance_of_root(disk: &dyn Disk, shard_dir: &Path) -> Option<u64> {
 pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
     if usize::from(found) > MACHINE_SHARDS_MAX {
         return Err(format!(
-            "the cluster began with {found} shards, and this version runs {MACHINE_SHARDS_MAX}"
+            "the cluster was created with {found} shards, but this version supports at most \
+             {MACHINE_SHARDS_MAX} per node"
         ));
     }
     let asked = asked.shards();
@@ -216,7 +221,7 @@ pub(crate) fn check_number(found: u16, asked: Sharding) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the cluster has no shards, and the node was started with {asked}. That setting is only \
-         for a new cluster: {WITHOUT_SETTING}"
+        "the cluster has no shards, but the node is configured with {asked}. That setting only \
+         applies to a new cluster: {WITHOUT_SETTING}"
     ))
 }

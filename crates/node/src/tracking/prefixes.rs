@@ -43,7 +43,7 @@ impl Prefixes {
     pub(super) fn add(&mut self, id: ClientId, prefixes: &[Bytes]) -> Result<(), Error> {
         if self.bytes + weight(prefixes) > self.share.of(TRACKED_PREFIX_BYTES_MAX) {
             let reason =
-                "the clients of this node track too many prefixes; use fewer, shorter ones";
+                "the clients of this node track too many prefixes; use fewer or shorter prefixes";
             return Err(Error::Overloaded { reason: reason.into() });
         }
         self.bytes += weight(prefixes);

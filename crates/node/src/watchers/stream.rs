@@ -52,7 +52,7 @@ impl NodeStream {
             let reason = replica.stopped().unwrap_or("this node is shutting down").to_owned();
             return Some(Error::Stopped { reason: reason.into() });
         }
-        let text = "the user's rights have changed; log in and watch again";
+        let text = "the user's permissions have changed; log in and watch again";
         (!self.permissions.holds(replica.keyspace().users())).then(|| Error::not_applied(text))
     }
 }

@@ -166,8 +166,8 @@ impl SnapshotSender {
         }
         if is_doubted {
             // A state that may be wrong must not spread, or it could outvote the right one.
-            let why = "the leader sends no snapshot, because its own state differs from another \
-                member's. Look at the leader's log";
+            let why = "the leader refuses to send a snapshot, because its own state differs from \
+                another member's. Check the leader's log output";
             return self.give_up(on, to, why.to_owned());
         }
         let (source, mark) = match durability.source(on, mark) {
@@ -182,8 +182,8 @@ impl SnapshotSender {
             }
         };
         if !on.may_send_state(to, mark.index) {
-            let why = "it needs entries from before a split, and the leader has only a later \
-                       state. The other members of the new shard can bring it up to date";
+            let why = "the member needs log entries from before a split, but the leader only has a \
+                later state. The other members of the new shard can bring it up to date";
             return self.give_up(on, to, why.to_owned());
         }
         self.begun += 1;
@@ -254,8 +254,9 @@ impl SnapshotSender {
             Ok(Some(piece)) => sending.window.push(piece),
             Err(error) => {
                 // Without a pause, the pieces up to here would be sent again and again.
-                let why =
-                    format!("the leader's snapshot can't be read ({error}). Look at its disk");
+                let why = format!(
+                    "the leader's snapshot can't be read ({error}). Check the leader's disk"
+                );
                 self.give_up(on, to, why);
                 match error {
                     Unreadable::State(damage @ EngineError::Damage(_)) => {
@@ -297,8 +298,8 @@ impl SnapshotSender {
         let Some(broken) = self.sending.extract_if(.., |it| it.to == node).next() else { return };
         let again = |failure: &mut Failure| {
             failure.why = Some(format!(
-                "its snapshot has broken off again, after {}. Look at the link, and whether it \
-                 restarts for lack of memory",
+                "the snapshot transfer was interrupted again, after {}. Check the network link, \
+                 and whether the member is running out of memory and restarting",
                 size::rounded(broken.window.end())
             ));
         };
@@ -334,8 +335,10 @@ impl SnapshotSender {
         let ours = |one: &mut Sending| one.transfer == transfer && one.to == from;
         let Some(ended) = self.sending.extract_if(.., ours).next() else { return };
         if !arrived {
-            let why = ended.refusal.unwrap_or_else(|| "its log says why".to_owned());
-            self.give_up(on, from, format!("it has not taken its last snapshot: {why}"));
+            let why = ended
+                .refusal
+                .unwrap_or_else(|| "see the member's log output for the reason".to_owned());
+            self.give_up(on, from, format!("the member did not accept the last snapshot: {why}"));
             self.failures.entry(from).or_default().failed_transfers += 1;
             return durability.check(on);
         }

@@ -191,7 +191,9 @@ impl Session {
                     Err(reply) => Ok(reply),
                 }
             }
-            Ok(Reply::Nil) => Err(Error::not_applied("other clients keep changing this user")),
+            Ok(Reply::Nil) => {
+                Err(Error::not_applied("this user is being changed concurrently by other clients"))
+            }
             answer => answer,
         };
         request.record.end(Outcome::of(&answer));

@@ -69,7 +69,8 @@ impl Session {
         let counts = is(args.at(1), "COUNTKEYSINSLOT");
         let spec = command::spec(if counts { Id::SlotCount } else { Id::SlotKeys });
         if spec.format > self.format() {
-            let text = "the keys of a slot can be read when all members are upgraded; use SCAN";
+            let text = "listing or counting the keys of a slot requires all members to be \
+                upgraded; use SCAN until then";
             return self.reply(Reply::err(text));
         }
         let asked = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));

@@ -68,7 +68,7 @@ impl Session {
         let spec = command::spec(CommandId::EvictionSet);
         let pairs = self.pairs(args)?;
         if self.format() < spec.format {
-            self.keeps_eviction(&pairs, "eviction needs version 0.3.0 on all members")?;
+            self.keeps_eviction(&pairs, "eviction requires version 0.3.0 or later on all members")?;
             self.set_all(&pairs)?.end(Outcome::Ok);
             self.reply(Reply::Ok);
             return Ok(());
@@ -181,7 +181,7 @@ impl Session {
 
     fn config_set(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let pairs = self.pairs(args)?;
-        self.keeps_eviction(&pairs, "all nodes share it: set it outside of MULTI")?;
+        self.keeps_eviction(&pairs, "this setting is cluster-wide: set it outside of MULTI")?;
         self.set_all(&pairs)?.end(Outcome::Ok);
         Ok(Reply::Ok)
     }

@@ -13,11 +13,13 @@ pub(crate) fn help(container: &'static str) -> Reply {
     ];
     if container == "DEBUG" {
         lines.push("ERROR <string>".into());
-        lines.push("    Answers with that error.".into());
+        lines.push("    Replies with the given error.".into());
         lines.push("PROTOCOL <type>".into());
-        lines.push("    Answers with a sample of a type of the protocol.".into());
+        lines.push("    Replies with a sample value of the given protocol type.".into());
         lines.push("SLEEP <seconds>".into());
-        lines.push("    Delays the answers of this connection; no other is affected.".into());
+        lines.push(
+            "    Delays the replies on this connection. Other connections are not affected.".into(),
+        );
     }
     let Some(spec) = command::lookup(container.as_bytes()) else { return Reply::Array(Vec::new()) };
     for row in subcommands::of(spec.id).filter(|row| row.name != "HELP") {

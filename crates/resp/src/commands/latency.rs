@@ -13,10 +13,10 @@ use crate::words::{is, shown};
 /// What LATENCY DOCTOR looks at: a figure, what it is, the milliseconds from which its 99th
 /// percentile is high, and what to do then.
 const EXAMINED: [(&str, &str, u64, &str); 4] = [
-    (FSYNC, "an fsync of the log", 50, "Every write waits for it. Give the node a faster disk."),
+    (FSYNC, "an fsync of the log", 50, "Every write waits for an fsync. Use a faster disk."),
     (ROUND_TRIP, "a round trip to", 50, "The link is slow, or one of the two nodes is busy."),
     (APPLY, "applying an entry", 50, "SLOWLOG GET shows the large writes."),
-    (COMMIT, "committing a write", 100, "Look at the disks of the other members, too."),
+    (COMMIT, "committing a write", 100, "Also check the disks of the other members."),
 ];
 /// The height of LATENCY GRAPH.
 const GRAPH_LINES: u64 = 6;
@@ -81,16 +81,20 @@ impl Session {
             }
         }
         if !lines.is_empty() {
-            lines.insert(0, "Since this node has started:".to_owned());
+            lines.insert(0, "Since this node started:".to_owned());
         }
         let spikes = self.server.diagnostics.spikes.borrow();
         for (event, History { samples, worst_ms }) in &spikes.events {
             let count = samples.len();
-            lines.push(format!("{event}: {count} latency spikes, the worst of {worst_ms} ms."));
+            lines
+                .push(format!("{event}: {count} latency spikes, the worst lasting {worst_ms} ms."));
         }
         lines.push(
             match spikes.threshold {
-                None => "Spikes are noted after CONFIG SET latency-monitor-threshold MILLISECONDS.",
+                None => {
+                    "To record latency spikes, run CONFIG SET latency-monitor-threshold \
+                     MILLISECONDS."
+                }
                 Some(_) if spikes.events.is_empty() => "There was no latency spike.",
                 Some(_) => "SLOWLOG GET shows the commands.",
             }

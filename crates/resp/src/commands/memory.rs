@@ -60,8 +60,8 @@ impl Session {
         let mut lines = Vec::new();
         if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
             lines.push(format!(
-                "The data is near the limit of {}, at which writes that grow it are refused. \
-                 Delete keys (`quorate keys --largest`), or run {} if the machines have that much \
+                "The data is near the limit of {}. At the limit, writes that add data are refused. \
+                 Delete keys (see `quorate keys --largest`), or run {} if the hosts have that much \
                  memory.",
                 human(limit),
                 quorate_api::alarm::raising_memory(used, limit)
@@ -73,14 +73,16 @@ impl Session {
         }
         if unread > NOTABLE_BYTES {
             lines.push(format!(
-                "Replies of {} wait for clients that read slowly. See obl in CLIENT LIST.",
+                "{} of replies are buffered for clients that read slowly. See the obl field of \
+                 CLIENT LIST.",
                 human(unread)
             ));
         }
         if resident > 2 * used + 4 * NOTABLE_BYTES {
             lines.push(format!(
-                "The process has {}, much more than the data. That is usual after many deletions, \
-                 and while a snapshot or a backup is made. The memory is used again for new data.",
+                "The process uses {}, much more than the data size. This is normal after many \
+                 deletions, and during a snapshot or backup. The memory will be reused for new \
+                 data.",
                 human(resident)
             ));
         }

@@ -20,8 +20,8 @@ impl Session {
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
             None => Reply::err(format!(
-                "this node has {MONITORS_MAX} monitors already; CLIENT LIST shows them with the \
-                 flag O"
+                "this node has reached its limit of {MONITORS_MAX} monitors; CLIENT LIST shows \
+                 them with the flag O"
             )),
         });
         Flow::Done

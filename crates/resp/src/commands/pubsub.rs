@@ -238,8 +238,9 @@ impl Session {
                 let mut reply = within_transaction(telling.await);
                 bytes += encode::bytes(&reply);
                 if bytes > OUTPUT_BYTES_MAX && matches!(reply, Reply::Array(_)) {
-                    reply =
-                        Reply::err("the replies of the transaction are too large; ask for less");
+                    reply = Reply::err(
+                        "the replies of the transaction are too large; request less data",
+                    );
                 }
                 if let Some(place) = replies.get_mut(at) {
                     *place = reply;

@@ -26,8 +26,9 @@ fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
     };
     match (id, subcommand) {
         (Id::Acl, "SETUSER") if args.iter_from(3).map(bytes).sum::<usize>() > RULES_BYTES_MAX => {
-            let text =
-                format!("a user and its rules have at most {USER_BYTES_MAX} bytes; use fewer");
+            let text = format!(
+                "a user and its rules can have at most {USER_BYTES_MAX} bytes; use fewer rules"
+            );
             Err(Reply::err(text))
         }
         (Id::Info | Id::Latency, _)
@@ -36,7 +37,10 @@ fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
         | (Id::Command, "INFO" | "DOCS" | "GETKEYSANDFLAGS")
             if args.len() > SEARCHES_MAX =>
         {
-            let text = format!("this command has at most {SEARCHES_MAX} arguments; send several");
+            let text = format!(
+                "this command accepts at most {SEARCHES_MAX} arguments; split it into several \
+                 commands"
+            );
             Err(Reply::err(text))
         }
         _ => Ok(()),

@@ -18,8 +18,9 @@ use crate::session::{Flow, Session};
 use crate::words::is;
 
 /// A server that took the file for the beginning of a replication would serve old data for ever.
-const NO_REPLICAS: &str = "Quorate has no replicas of Redis. SYNC only sends an RDB file, after \
-    REPLCONF capa eof rdb-only 1, as `redis-cli --rdb` and `quorate export` do";
+const NO_REPLICAS: &str = "Quorate does not support Redis replication. SYNC only sends an RDB \
+    file, and requires REPLCONF capa eof rdb-only 1 first; use `redis-cli --rdb` or `quorate \
+    export`";
 
 impl SyncOptions {
     fn take(&mut self, option: &[u8], value: &[u8]) -> Result<(), Reply> {

@@ -64,7 +64,7 @@ impl Request<'_> {
             || self.prefixes.iter().any(|prefix| prefix.len() > KEY_BYTES_MAX)
         {
             return Err(Reply::err(format!(
-                "a connection tracks at most {TRACKED_PREFIXES_MAX} prefixes, each of at most \
+                "a connection can track at most {TRACKED_PREFIXES_MAX} prefixes, each of at most \
                  {KEY_BYTES_MAX} bytes"
             )));
         }

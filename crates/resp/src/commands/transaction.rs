@@ -181,7 +181,9 @@ impl Session {
 
 /// Why a transaction may not grow.
 fn too_much_held() -> Error {
-    Error::Overloaded { reason: "too many bytes of unfinished transactions on this node".into() }
+    Error::Overloaded {
+        reason: "this node has reached its memory limit for unfinished transactions".into(),
+    }
 }
 
 /// Whether a transaction is answered like a read or like a write.

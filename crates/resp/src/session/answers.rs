@@ -265,9 +265,11 @@ impl Session {
     /// The error that replaces a large reply if there is no memory for it.
     fn no_memory(&mut self, bytes: usize, due: Due) -> Option<Answer> {
         if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
-            let text = format!("the reply would have more than {OUTPUT_BYTES_MAX} bytes");
+            let text = format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes");
             return Some(match due {
-                Due::Read | Due::List => Ok(Reply::err(format!("{text}; ask for less at a time"))),
+                Due::Read | Due::List => {
+                    Ok(Reply::err(format!("{text}; request less data at a time")))
+                }
                 // The write has taken effect, so the error must not say that nothing was changed.
                 Due::Write => {
                     self.ending = true;

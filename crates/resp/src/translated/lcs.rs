@@ -128,13 +128,13 @@ impl Lcs {
         let (a, b) = match values {
             Reply::Array(values) => match values.as_slice() {
                 [a, b] => (value(a), value(b)),
-                _ => return Reply::err("the node's answer does not fit LCS"),
+                _ => return Reply::err("the node returned an unexpected response to LCS"),
             },
-            _ => return Reply::err("the node's answer does not fit LCS"),
+            _ => return Reply::err("the node returned an unexpected response to LCS"),
         };
         let Some(left) = budget.cells.checked_sub(a.len().saturating_mul(b.len())) else {
             return Reply::err(format!(
-                "the values are too long for LCS: the product of their lengths is at most \
+                "the values are too long for LCS: the product of their lengths must not exceed \
                  {CELLS_MAX}"
             ));
         };

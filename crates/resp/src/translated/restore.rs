@@ -191,13 +191,14 @@ fn refusal(cause: &Cause) -> Reply {
 
 fn too_large() -> Reply {
     Reply::err(format!(
-        "the value unpacks to more than one command holds ({COMMAND_BYTES_MAX} bytes, and \
-         {VALUE_BYTES_MAX} for one element); `quorate import` writes a collection in pieces"
+        "the decoded value exceeds the size limit of a command ({COMMAND_BYTES_MAX} bytes in \
+         total, {VALUE_BYTES_MAX} per element); use `quorate import`, which writes large \
+         collections in batches"
     ))
 }
 
 fn needs_format() -> Reply {
-    Reply::err("a collection with so many elements can be restored once all members are upgraded")
+    Reply::err("restoring a collection with this many elements requires all members to be upgraded")
 }
 
 pub(super) fn busy_key() -> Reply {

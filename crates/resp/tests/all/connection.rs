@@ -336,7 +336,7 @@ fn a_command_that_is_too_large_is_refused_and_the_connection_goes_on() {
     let received = world.send(link, &[&set, b"GET k\r\n".as_slice()].concat());
     let text = String::from_utf8(received).unwrap();
     let expected =
-        "-ERR nothing was changed: an argument has 33554433 bytes, and 33554432 is the most; ";
+        "-ERR nothing was changed: an argument has 33554433 bytes, but the limit is 33554432; ";
     assert!(text.starts_with(expected) && text.ends_with("\r\n$-1\r\n"), "{text}");
     // All arguments together; and within a transaction, which is not executed without it.
     let part = vec![b'x'; 1 << 20];
@@ -345,7 +345,7 @@ fn a_command_that_is_too_large_is_refused_and_the_connection_goes_on() {
     let input = [b"MULTI\r\nINCR n\r\n", encode(&mset).as_slice(), b"EXEC\r\nGET n\r\n"].concat();
     let text = String::from_utf8(world.send(link, &input)).unwrap();
     assert!(
-        text.contains("-ERR nothing was changed: a command has at most 41943040 bytes"),
+        text.contains("-ERR nothing was changed: a command can have at most 41943040 bytes"),
         "{text}"
     );
     assert!(text.contains("-EXECABORT") && text.ends_with("\r\n$-1\r\n"), "{text}");
@@ -412,7 +412,7 @@ fn a_transaction_is_bounded_too() {
     assert_eq!(world.send(link, b"MULTI\r\n"), b"+OK\r\n");
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
-    assert!(world.send(link, &big).starts_with(b"-ERR a transaction has at most"));
+    assert!(world.send(link, &big).starts_with(b"-ERR a transaction can have at most"));
     assert!(world.send(link, b"EXEC\r\n").starts_with(b"-EXECABORT"));
     assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
 }
@@ -575,7 +575,7 @@ fn a_read_whose_reply_is_too_large_says_so_and_nothing_about_doubt() {
     let link = world.connect();
     let received = world.send(link, &get);
     assert!(
-        received.starts_with(b"-ERR the reply would have more than 268435456 bytes; ask for less"),
+        received.starts_with(b"-ERR the reply would exceed 268435456 bytes; request less"),
         "{}",
         received[..received.len().min(100)].escape_ascii()
     );

@@ -53,9 +53,10 @@ pub(crate) fn in_group(shard: ShardId, error: Error) -> Error {
         }
         // Replace the message of a stopped shard member, which would wrongly tell the user that
         // this node was removed from the cluster.
-        Error::Stopped { .. } if shard != ShardId::ROOT => {
-            Error::not_applied(format!("{}: its member has moved or stopped; retry", shard.name()))
-        }
+        Error::Stopped { .. } if shard != ShardId::ROOT => Error::not_applied(format!(
+            "{}: the replica that was being read has moved or stopped; retry",
+            shard.name()
+        )),
         error => error,
     }
 }
@@ -119,8 +120,8 @@ impl Machine {
             }
         }
         Err(Error::not_applied(
-            "a split has taken slots from a shard, and the map does not have their new shard yet: \
-             see `quorate shard list`",
+            "a split has removed slots from a shard, but the shard map does not contain the new \
+             shard yet: see `quorate shard list`",
         ))
     }
 
@@ -186,7 +187,9 @@ impl Machine {
             freezing.await?;
         let (heads, shards): (Vec<_>, Vec<_>) = shards.into_iter().unzip();
         let parts = heads.into_iter().map(decode_part).collect::<Result<_, _>>();
-        let parts = parts.map_err(|it| Error::not_applied(format!("a shard's answer: {it}")))?;
+        let parts = parts.map_err(|it| {
+            Error::not_applied(format!("a shard's response can't be decoded: {it}"))
+        })?;
         let map = holding.map.as_ref().clone();
         let contents = Contents { header, shards: parts, versioned_keys, map }.encode();
         let node = self.root().clone();

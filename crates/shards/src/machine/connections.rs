@@ -154,10 +154,13 @@ impl Machine {
             }
             if attempts.is_empty() {
                 assert_eq!(reasons.len(), names.len(), "every candidate must have failed once");
-                let why =
-                    if reasons.is_empty() { "none is known".into() } else { reasons.join("; ") };
+                let why = if reasons.is_empty() {
+                    "no replica is known".into()
+                } else {
+                    reasons.join("; ")
+                };
                 return Err(Error::not_applied(format!(
-                    "no machine serves shard {shard} ({why}): see `quorate shard list`"
+                    "no node serves shard {shard} ({why}): see `quorate shard list`"
                 )));
             }
             let ended = poll_fn(|cx| {
@@ -212,10 +215,10 @@ impl Machine {
         let connections = self.connections();
         let member = match self.member(visitor.shard) {
             _ if *connections.leaving.borrow() => Err("it is shutting down"),
-            Some(member) if member.is_retiring() => Err("its member is leaving"),
+            Some(member) if member.is_retiring() => Err("its replica is being removed"),
             Some(member) if member.serves() => Ok(member),
-            Some(_) => Err("its member does not serve"),
-            None => Err("it has no member"),
+            Some(_) => Err("its replica is not serving requests"),
+            None => Err("it has no replica of the shard"),
         };
         let member = match member {
             Ok(member) => member,
@@ -261,8 +264,9 @@ async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, bega
         return Box::pin(remote::serve(env, node, connection, terms)).await;
     }
     drop(terms);
-    let request = ShardRequest::decode(opening, began)
-        .map_err(|error| Error::not_applied(format!("it can't read the request: {error}")));
+    let request = ShardRequest::decode(opening, began).map_err(|error| {
+        Error::not_applied(format!("the remote node can't decode the request: {error}"))
+    });
     match request.and_then(|request| request.start(&env, &node)) {
         Ok(pieces) => {
             connection.send(vec![ACCEPTED]);

@@ -40,8 +40,8 @@ type Outcome = Result<AdminReply, Error>;
 /// or a report that shows newly freed capacity.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-const IMPORTING: &str = "an import has not ended, and a split would stop it. Let it finish, or \
-    give it up with IMPORT END";
+const IMPORTING: &str = "an import has not finished, and a split would interrupt it. Wait for the \
+    import to finish, or abandon it with IMPORT END";
 
 /// Executes an operator's request to show the layout, or to start, cancel or revert splits.
 /// `machine` is `None` until the root group has a shard layout.
@@ -83,7 +83,7 @@ pub(crate) async fn execute(
         (Order::Split(_) | Order::CheckSplit(_) | Order::Cancel | Order::Adopt, None) => {
             root.catch_up().await?;
             match root.layout() {
-                Some(_) => Err(Error::not_applied("this node is getting its first shard; retry")),
+                Some(_) => Err(Error::not_applied("this node is switching to sharded mode; retry")),
                 None => Ok(AdminReply::Refused(NO_SHARDS.to_owned())),
             }
         }
@@ -151,7 +151,9 @@ async fn plan_growth(
         return Ok(Err(format!("a cluster can have 1 to {SHARDS_MAX} shards")));
     }
     if shards < count {
-        return Ok(Err(format!("the cluster has {count} shards, and shards are never merged")));
+        return Ok(Err(format!(
+            "the cluster already has {count} shards, and shards can't be merged"
+        )));
     }
     if shards == count || shards <= next.wanted_shards {
         next.wanted_shards = next.wanted_shards.min(shards);
@@ -168,7 +170,11 @@ async fn plan_growth(
                 Arc::make_mut(&mut overview.table).loads = loads.collect();
             }
             AdminReply::Refused(why) => return Ok(Err(why)),
-            other => return Err(Error::not_applied(format!("the leader has answered {other:?}"))),
+            other => {
+                return Err(Error::not_applied(format!(
+                    "unexpected response from the leader: {other:?}"
+                )));
+            }
         }
     }
     let mut capacity = Capacity::of(&overview);
@@ -212,19 +218,20 @@ fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, 
     }
     if let Some(Split { child, .. }) = split {
         return Err(format!(
-            "shard {child} is being made: wait for it, or stop that with `quorate shard cancel`"
+            "a split is already creating shard {child}: wait for it to finish, or cancel it with \
+             `quorate shard cancel`"
         ));
     }
     let mut owners =
         slots.ranges().iter().cloned().flatten().map(|slot| (slot, map.shard_of(slot)));
-    let (first, parent) = owners.next().ok_or("no slot is given")?;
+    let (first, parent) = owners.next().ok_or("no slots were specified")?;
     if parent == ShardId::ROOT {
         return Err(NO_SHARDS.to_owned());
     }
     if let Some((slot, other)) = owners.find(|(_, shard)| *shard != parent) {
         return Err(format!(
-            "slot {first} is in shard {parent} and slot {slot} in shard {other}: a split takes the \
-             slots of one shard"
+            "slot {first} is in shard {parent} and slot {slot} in shard {other}: all slots of a \
+             split must belong to one shard"
         ));
     }
     let machines = machines_for_child(overview, parent)?;
@@ -233,10 +240,10 @@ fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, 
 
 fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec<String>, String> {
     if parent != ShardId::ROOT && !overview.table.shards.contains_key(&parent) {
-        return Err(format!("no member of shard {parent} has reported"));
+        return Err(format!("no member of shard {parent} has reported its status yet"));
     }
     if is_moving(overview, parent) {
-        return Err(format!("shard {parent} is moving, and can be split after that"));
+        return Err(format!("shard {parent} is moving; split it after the move has finished"));
     }
     Capacity::of(overview).machines_for_child(parent)
 }
@@ -270,8 +277,9 @@ async fn cancel(machine: &Machine) -> Outcome {
     match machine.cancel_split().await? {
         AdminReply::Refused(_) if has_pending_work => Ok(AdminReply::Done),
         AdminReply::Refused(why) if !before.moves.is_empty() => Ok(AdminReply::Refused(format!(
-            "{why}, and the moves can't be taken back: they have given a vote already, or can't be \
-             avoided. Those to a machine end when it is removed"
+            "{why}, and the remaining shard moves can't be cancelled: either the new replica is \
+             already a voter, or the move is mandatory. To end the moves to a node, remove that \
+             node"
         ))),
         reply => Ok(reply),
     }
@@ -494,10 +502,10 @@ mod tests {
             Capacity::of(&overview(root, "")).machines_for_child(ShardId::FIRST).unwrap_err()
         };
         assert!(
-            why("A").ends_with("but a has not reported yet. Retry in a moment"),
+            why("A").ends_with("but a has not reported its status yet. Retry in a moment"),
             "{}",
             why("A")
         );
-        assert!(why("A!").contains("but a does not answer. Bring it back"), "{}", why("A!"));
+        assert!(why("A!").contains("but a is unreachable. Bring the node back"), "{}", why("A!"));
     }
 }

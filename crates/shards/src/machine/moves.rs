@@ -46,7 +46,9 @@ impl Machine {
         if let Some(shard) =
             overview.shards().find(|shard| !overview.table.shards.contains_key(shard))
         {
-            return Err(Error::not_applied(format!("no member of shard {shard} has reported")));
+            return Err(Error::not_applied(format!(
+                "no member of shard {shard} has reported its status yet"
+            )));
         }
         let before = overview.cluster();
         let lane = self.0.env.tasks.lane("placement");

@@ -24,7 +24,7 @@ const MEMBER_BYTES: u64 = 16 << 20;
 /// The disk space that an empty shard replica requires.
 const MEMBER_DISK_BYTES: u64 = 32 << 20;
 /// The reason why a node cannot receive a replica before it has sent its first status report.
-pub(super) const NOT_REPORTED: &str = "has not reported yet";
+pub(super) const NOT_REPORTED: &str = "has not reported its status yet";
 pub(super) const INSUFFICIENT_MEMORY: &str = "has too little memory";
 pub(super) const INSUFFICIENT_DISK: &str = "has too little disk space";
 
@@ -125,8 +125,8 @@ impl Host {
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
         let checks = [
             (self.is_unreported, NOT_REPORTED),
-            (self.eligibility != Eligibility::Eligible, "does not answer"),
-            (count > MACHINE_SHARDS_MAX as u64, "has as many shards as a machine can have"),
+            (self.eligibility != Eligibility::Eligible, "is unreachable"),
+            (count > MACHINE_SHARDS_MAX as u64, "has the maximum number of shards per node"),
             (bytes > self.memory_bytes, INSUFFICIENT_MEMORY),
             (disk_bytes > self.disk_bytes, INSUFFICIENT_DISK),
         ];
@@ -243,10 +243,10 @@ impl Cluster {
     /// Explains to the operator why no other node can receive a replica of `shard`.
     fn explain_no_target(&self, shard: &Shard) -> String {
         let Some(lacks) = self.describe_rejections(shard, |name| self.planned_load(name)) else {
-            return "no other machine may vote; let one join".to_owned();
+            return "no other node is eligible to vote; add a node".to_owned();
         };
         let bytes = size::rounded(shard.bytes);
-        format!("no other machine can take {bytes} ({lacks}); let one join, or make room")
+        format!("no other node can store {bytes} ({lacks}); add a node, or free up space")
     }
 
     /// Explains why a shard still has a voter on an ineligible node after [`Cluster::repair`].
@@ -258,7 +258,7 @@ impl Cluster {
                 .iter()
                 .find(|voter| is_relevant(voter) && self.exclusion_reason(voter).is_some())?;
             let why = self.explain_no_target(shard);
-            Some(format!("shard {id} can't leave {name}: {why}"))
+            Some(format!("shard {id} can't be moved off {name}: {why}"))
         })
     }
 
@@ -304,7 +304,8 @@ impl Cluster {
                     (!parent.has_voter(name), zones, self.weight(name, base_weight))
                 });
             let rejections = || self.describe_rejections(&child, |name| self.peak_load(name));
-            let why = || rejections().unwrap_or_else(|| "too few machines may vote".to_owned());
+            let why =
+                || rejections().unwrap_or_else(|| "too few nodes are eligible to vote".to_owned());
             let best = best.ok_or_else(why)?.to_owned();
             child.voters.push(best);
         }

@@ -57,9 +57,9 @@ async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
             Err(Error::NotApplied { .. }) if clock.now() < deadline => {}
             Err(Error::NotApplied { reason, .. }) => {
                 return Ok(AdminReply::Refused(format!(
-                    "{member} is a learner now, but is not removed: {reason}. A shard takes a vote \
-                     away when it has a majority and its other voters have caught up: see \
-                     `quorate shard list`, and retry"
+                    "{member} is a learner now, but has not been removed: {reason}. A shard can \
+                     only demote a voter when a majority is reachable and its other voters have \
+                     caught up: check `quorate shard list`, and retry"
                 )));
             }
             outcome => return outcome,
@@ -93,8 +93,8 @@ async fn decommission(machine: &Machine, member: &str) -> Outcome {
         }
     }
     Err(Error::unknown(format!(
-        "{member} is being emptied, and is removed when its shards have moved: see `quorate shard \
-         list`. Keep it running until then"
+        "{member} is being drained, and will be removed when its shards have moved to other nodes: \
+         see `quorate shard list`. Keep it running until then"
     )))
 }
 
@@ -114,8 +114,8 @@ fn check_replacement_capacity(overview: &ClusterOverview, name: &str) -> Result<
 fn check_learner_capacity(overview: &ClusterOverview, name: &str) -> Result<(), String> {
     let Some(lack) = overview.cluster().learner_rejection_reason(name) else { return Ok(()) };
     Err(format!(
-        "a learner has a copy of every shard, and {name} {lack} for that: make room, or take it \
-         out with `quorate member remove {name}`"
+        "a learner stores a copy of every shard, but {name} {lack}: free up space, or remove the \
+         node with `quorate member remove {name}`"
     ))
 }
 

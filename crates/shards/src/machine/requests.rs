@@ -63,7 +63,7 @@ pub(super) struct PieceSender {
 const RESUME: &[u8] = &[1];
 
 fn stopped() -> Error {
-    Error::unknown("the member of the shard has stopped, or can't be reached any more")
+    Error::unknown("the shard's replica has stopped or become unreachable")
 }
 
 impl Pieces {
@@ -115,8 +115,9 @@ impl ShardRequest {
                     let half = node.upper_half(slots).await?;
                     let median = half
                         .and_then(|(half, bytes)| Some((*half.ranges().first()?.start(), bytes)));
-                    let median =
-                        median.ok_or_else(|| Error::not_applied("one slot has no halves"))?;
+                    let median = median.ok_or_else(|| {
+                        Error::not_applied("a shard with only one slot can't be split")
+                    })?;
                     output.put(codec::encode_median(median)).await
                 })
             }

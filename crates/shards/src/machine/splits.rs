@@ -79,7 +79,11 @@ impl Machine {
             || self.layout().is_some_and(|current| current.made_by.contains(&plan.number));
         self.wait_until(|| self.has_plan_ended(&plan) || self.has_released_slots(&plan)).await?;
         if has_completed() || !self.has_plan_ended(&plan) {
-            let why = format!("shard {} has got its slots, which can't be undone", plan.child);
+            let why = format!(
+                "the split can no longer be cancelled, because the slots have already been handed \
+                 over to shard {}",
+                plan.child
+            );
             return Ok(AdminReply::Refused(why));
         }
         Ok(AdminReply::Done)
@@ -98,14 +102,15 @@ impl Machine {
         if layout.wish != SplitWish::Adopt {
             if !self.has_released_slots(&plan) {
                 return Ok(AdminReply::Refused(format!(
-                    "as far as this node knows, {} has not given any slots up: cancel the split, \
-                     or ask a node that has a member of it",
+                    "as far as this node knows, {} has not handed over any slots yet: cancel the \
+                     split instead, or send this request to a node that has a replica of that \
+                     group",
                     plan.parent.name()
                 )));
             }
             self.0.env.clock.sleep(ADOPTION_GRACE_PERIOD).await;
             if self.has_plan_ended(&plan) {
-                return Ok(AdminReply::Refused("the split has ended by itself".to_owned()));
+                return Ok(AdminReply::Refused("the split has already ended".to_owned()));
             }
             // Reverting the split and completing it both compare-and-swap the same layout version,
             // so only one of the two can succeed.
@@ -138,8 +143,8 @@ impl Machine {
         while !is_done() {
             if clock.now() > deadline {
                 return Err(Error::unknown(
-                    "the order is stored, and is followed when the shard that is split has a \
-                     leader: see `quorate shard list`",
+                    "the request is stored, and will be carried out when the shard that is being \
+                     split has a leader: see `quorate shard list`",
                 ));
             }
             clock.sleep(REPORT_EVERY).await;
@@ -200,5 +205,5 @@ impl Machine {
 }
 
 fn no_split() -> AdminReply {
-    AdminReply::Refused("no split is under way".to_owned())
+    AdminReply::Refused("no split is in progress".to_owned())
 }

@@ -51,7 +51,7 @@ fn merged(mut raised: Vec<(ShardId, &Alarm)>, shard_count: usize) -> Option<Alar
         }
     }
     if causes.len() > CAUSES_MAX {
-        texts.push("other shards have it, too".to_owned());
+        texts.push("other shards are also affected".to_owned());
     }
     let mut members = Vec::from_iter(raised.iter().flat_map(|(_, it)| it.members.iter().cloned()));
     members.sort();

@@ -237,7 +237,9 @@ impl Client {
             let error = if can_retry {
                 Error::moved()
             } else {
-                Error::unknown("the way to the member of its shard broke before the answer")
+                Error::unknown(
+                    "the connection to the shard's replica was lost before the reply arrived",
+                )
             };
             self.on_response(routes, upstream, Err(error).into());
         }

@@ -216,8 +216,10 @@ impl Routes {
                 return Ok(());
             }
         }
-        let reason =
-            format!("too many commands wait for {}; retry later, with fewer", shard.name());
+        let reason = format!(
+            "too many commands wait for {}; retry later with fewer concurrent commands",
+            shard.name()
+        );
         Err(Error::Overloaded { reason: reason.into() })
     }
 
@@ -233,7 +235,7 @@ impl Routes {
             return None;
         }
         let Some(route) = disconnected else { return Some(Error::moved()) };
-        let reason = format!("no machine serves shard {shard} yet: see `quorate shard list`");
+        let reason = format!("no node serves shard {shard} yet: see `quorate shard list`");
         Some(route.failure.clone().unwrap_or_else(|| Error::not_applied(reason)))
     }
 

@@ -181,8 +181,9 @@ impl ScatterGather {
             }
             None => {
                 let merged = self.merge.apply(answers.into_iter().flatten().collect(), &self.parts);
-                merged
-                    .ok_or_else(|| Error::unknown("the answers of the shards do not fit together"))
+                merged.ok_or_else(|| {
+                    Error::unknown("the shards returned replies that can't be merged")
+                })
             }
         };
         Response { answer, execution_time, reservation: None }
@@ -207,7 +208,9 @@ impl ScatterGather {
             Err(error) => error.to_string(),
         };
         let group = part.shard.name();
-        Some(Err(Error::unknown(format!("it may have taken effect in part; in {group}: {why}"))))
+        Some(Err(Error::unknown(format!(
+            "the command may have been applied only in part, because it failed in {group}: {why}"
+        ))))
     }
 }
 

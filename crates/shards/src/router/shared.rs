@@ -130,7 +130,7 @@ impl Shared {
         self.refresh_routes();
         match self.applied_layout.get() {
             _ if self.is_loading() => Err(Error::loading()),
-            None => Err(Error::not_applied("this machine has no map of shards yet")),
+            None => Err(Error::not_applied("this node has not received the shard map yet")),
             Some(_) => Ok(()),
         }
     }

@@ -94,8 +94,8 @@ pub(super) async fn propagate(shared: Rc<Shared>) -> Result<(), Error> {
     let shards = *shared.shards.borrow();
     let shard = first_outdated(&copied.borrow(), shards).unwrap_or(ShardId(shards + 1));
     Err(Error::unknown(format!(
-        "the change is stored, but shard {shard} does not have it yet, and gets it as soon as it \
-         takes writes: see `quorate shard list`"
+        "the change is stored, but shard {shard} has not applied it yet, and will do so as soon as \
+         the shard accepts writes: see `quorate shard list`"
     )))
 }
 

@@ -171,11 +171,11 @@ fn a_part_that_is_missing_swapped_or_foreign_is_named() {
     let [start, root, first, second] = with_shards();
     let foreign = packed(&[b"x"]);
     for (rest, words) in [
-        (&[&root, &first][..], "shard 2: it ends early"),
-        (&[&root, &second, &first], "shard 1: its part is of another"),
-        (&[&root, &first, &foreign], "shard 2: its part is of another"),
-        (&[&first, &second], "the root: its part is of another"),
-        (&[&root, &first, &second, &second], "bytes behind its end"),
+        (&[&root, &first][..], "shard 2: the file ends early"),
+        (&[&root, &second, &first], "shard 1: its section of the file belongs"),
+        (&[&root, &first, &foreign], "shard 2: its section of the file belongs"),
+        (&[&first, &second], "the root: its section of the file belongs"),
+        (&[&root, &first, &second, &second], "bytes after the trailer"),
     ] {
         let file = Vec::from_iter(start.iter().chain(rest.iter().copied().flatten()).copied());
         let said = parts(&file).unwrap_err().to_string();

@@ -46,7 +46,7 @@ pub(super) fn alarm(
     };
     let (cause, mut advice) = match failure {
         Some(failure) => (
-            format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
+            format!("the last attempt, by {}, failed: {}", failure.by, failure.reason),
             RETRY_ADVICE.to_owned(),
         ),
         None => cause_and_advice(kind, &members, (local, replica, gossip), details),
@@ -57,8 +57,8 @@ pub(super) fn alarm(
         let unreachable = names(replica, &unreachable);
         if let Some(first) = unreachable.first() {
             advice += &format!(
-                ". There is no answer from {}: start it with a higher max-memory, or run \
-                 `quorate member remove {first}`",
+                ". There is no response from {}: restart that member with a higher max-memory, or \
+                 run `quorate member remove {first}`",
                 unreachable.join(", ")
             );
         }
@@ -71,10 +71,12 @@ pub(super) fn alarm(
         AlarmKind::MemoryFull | AlarmKind::DiskFull => {
             format!("writes{through} are refused if they add data: ")
         }
-        AlarmKind::Importing => "versioned keys are refused: ".to_owned(),
-        AlarmKind::RaisedByHand => "versioned keys are refused if they add data: ".to_owned(),
+        AlarmKind::Importing => "requests for versioned keys are refused: ".to_owned(),
+        AlarmKind::RaisedByHand => {
+            "writes to versioned keys are refused if they add data: ".to_owned()
+        }
         AlarmKind::NotCatchingUp => String::new(),
-        AlarmKind::ShardsBlocked => "a split or a move is blocked: ".to_owned(),
+        AlarmKind::ShardsBlocked => "a shard split or move is blocked: ".to_owned(),
         _ if kind.refuses_writes() => format!("writes{through} are refused: "),
         _ => "backups are not safe: ".to_owned(),
     };
@@ -82,7 +84,7 @@ pub(super) fn alarm(
     Alarm { kind, scope, members, text, advice, shards: Vec::new() }
 }
 
-const RETRY_ADVICE: &str = "remove the cause; the members try again by themselves";
+const RETRY_ADVICE: &str = "fix the cause; the members retry automatically";
 
 fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
     let mut names = Vec::from_iter(nodes.iter().map(|node| replica.name_of(*node)));
@@ -102,29 +104,29 @@ fn cause_and_advice(
     match kind {
         AlarmKind::NoLeader => plain(
             &format!("no leader can be reached from {who}"),
-            "bring voters back or fix the network, until a majority is reachable; if they are \
-             lost for good: `quorate recover --data-dir DIR --dry-run`",
+            "restart the failed voters or fix the network until a majority is reachable; if the \
+             voters are permanently lost, start with `quorate recover --data-dir DIR --dry-run`",
         ),
         AlarmKind::NotServing => {
             let first = members.first().and_then(|name| replica.members().by_name(name));
             let addr = first.map(|(_, it)| it.client_addr.as_str()).filter(|it| !it.is_empty());
             let addr = addr.unwrap_or("HOST:PORT");
             (
-                format!("no client is served by {who}"),
-                format!("do what `quorate status --addr {addr}` says"),
+                format!("clients are not being served by {who}"),
+                format!("run `quorate status --addr {addr}` and follow its advice"),
             )
         }
         AlarmKind::MemoryFull => memory_full(who, (local, replica, gossip)),
         AlarmKind::DiskFull => (
             format!("the disk of {who} is full, or too small for more data"),
-            format!("free space on the volume of {who}, enlarge it, or delete data"),
+            format!("free space on the volume of {who}, enlarge the volume, or delete data"),
         ),
         AlarmKind::DiskStalled => (
-            format!("the disk of {who} does not complete its writes"),
-            format!("look at the device of {who}, and at who else uses it"),
+            format!("disk writes are stalled on {who}"),
+            format!("check the storage device of {who}, and its I/O load from other processes"),
         ),
         AlarmKind::OpenFiles => (
-            format!("too many files are open on {who} to go on with the log"),
+            format!("too many files are open on {who}, so the Raft log can't be written"),
             format!("close connections to {who}, or raise the limit (ulimit -Hn, LimitNOFILE)"),
         ),
         AlarmKind::ScriptBusy => plain(
@@ -132,19 +134,19 @@ fn cause_and_advice(
             "send SCRIPT KILL to any node",
         ),
         AlarmKind::Importing => plain(
-            "an import from etcd has not ended",
+            "an import from etcd has not finished",
             "wait for `quorate import`; if it was killed, run it again, or send VKV.IMPORT ABORT",
         ),
         AlarmKind::RaisedByHand => {
-            plain("an operator has raised etcd's alarm NOSPACE", "run `etcdctl alarm disarm`")
+            plain("an operator has raised the etcd NOSPACE alarm", "run `etcdctl alarm disarm`")
         }
         AlarmKind::NotCatchingUp => plain(
             &replica.not_catching_up().unwrap_or_default(),
-            "do as it says; the leader goes on trying",
+            "fix the cause described in this alarm; the leader keeps retrying",
         ),
         AlarmKind::ShardsBlocked => plain(
             obstacle.unwrap_or_default(),
-            "remove the cause, and the operation resumes; `quorate shard list` shows its state",
+            "fix the cause, and the operation resumes; `quorate shard list` shows its state",
         ),
         AlarmKind::BackupFailed => plain("the last attempt has failed", RETRY_ADVICE),
         AlarmKind::BackupOverdue => {
@@ -155,7 +157,7 @@ fn cause_and_advice(
         }
         AlarmKind::ArchiveGap => archive_gap(archive),
         AlarmKind::BackupOnDataVolume => plain(
-            &format!("on {who} they are on the volume of the data, and would be lost with it"),
+            &format!("on {who}, backups are on the data volume and would be lost with it"),
             "set backup-to to a directory on another volume, such as an NFS mount, or to \
              s3://BUCKET/PREFIX",
         ),
@@ -166,24 +168,29 @@ fn backup_overdue(replica: &Replica) -> (String, String) {
     let advice = if replica.format() < command::spec(CommandId::BackupRecord).format {
         "upgrade the other members; until then, use `quorate backup create FILE`"
     } else {
-        "remove the cause that the members' logs name; a backup needs a majority, and must take \
-         less time than its interval"
+        "check the members' logs for the cause; a backup requires a majority of the voters, and \
+         must finish within the backup interval"
     };
-    ("there was no good one for two intervals".to_owned(), advice.to_owned())
+    ("no scheduled backup has succeeded for two backup intervals".to_owned(), advice.to_owned())
 }
 
 fn archive_overdue(archive: &ArchiveStatus, replica: &Replica) -> (String, String) {
-    let cause = "writes have waited for the archive much longer than archive-every";
+    let cause = "writes have been waiting to be archived for much longer than archive-every";
     let (why, advice) = match &archive.failure {
         _ if replica.format() < crate::archive::FORMAT => (
-            format!(", because it needs cluster format {}", crate::archive::FORMAT),
+            format!(", because archiving requires cluster format {}", crate::archive::FORMAT),
             "upgrade the other members",
         ),
         Some(failure) => (format!("; {failure}"), RETRY_ADVICE),
-        None if !archive.is_overdue => {
-            (String::new(), "follow the advice of this alarm on a member that has archive-every")
-        }
-        None => (String::new(), "make the destination or the link to it faster, or write less"),
+        None if !archive.is_overdue => (
+            String::new(),
+            "check this alarm on a member that has archive-every set, and follow the advice shown \
+             there",
+        ),
+        None => (
+            String::new(),
+            "use a faster backup location or network link, or reduce the write rate",
+        ),
     };
     (format!("{cause}{why}"), advice.to_owned())
 }
@@ -193,10 +200,13 @@ fn archive_gap(archive: &ArchiveStatus) -> (String, String) {
         || "entries".to_owned(),
         |Gap { first, last }| format!("entries {first} to {last}"),
     );
-    let cause = format!("the archive lacks {entries}, so nothing after them can be restored");
+    let cause = format!("the archive is missing {entries}, so later writes can't be restored");
     match &archive.failure {
         Some(failure) => (format!("{cause}; {failure}"), RETRY_ADVICE.to_owned()),
-        None => (cause, "wait for the backup that is due when the archive goes on".to_owned()),
+        None => (
+            cause,
+            "wait for the full backup that starts automatically when archiving resumes".to_owned(),
+        ),
     }
 }
 
@@ -206,11 +216,11 @@ fn memory_full(
 ) -> (String, String) {
     let policy = replica.keyspace().eviction_policy();
     let (eviction, or_else) = if !policy.evicts() {
-        let or_else =
-            "; a cache can evict instead: `quorate config set max-memory-policy allkeys-lru`";
+        let or_else = "; if the cluster is a cache, enable eviction: `quorate config set \
+            max-memory-policy allkeys-lru`";
         (String::new(), or_else)
     } else if replica.keyspace().can_evict() {
-        (", and eviction does not keep up".to_owned(), "; or write less at a time")
+        (", and eviction does not keep up".to_owned(), "; or reduce the write rate")
     } else {
         let or_else = if policy.is_volatile() { "; only keys with a TTL are evicted" } else { "" };
         (format!(", and {} finds no key to evict", policy.name()), or_else)
@@ -229,6 +239,6 @@ fn memory_full(
     let limit = size::rounded(limit);
     (
         format!("the data has reached {lowest}max-memory, {limit} on {who}{eviction}"),
-        format!("delete keys, or run {raise} if the machines have that much memory{or_else}"),
+        format!("delete keys, or run {raise} if the hosts have that much memory{or_else}"),
     )
 }

@@ -55,7 +55,7 @@ impl Capacity {
     pub(super) fn exclusion_reason(&self, name: &str) -> Option<String> {
         match self.cluster.hosts.get(name) {
             Some(_) => self.cluster.exclusion_reason(name).map(str::to_owned),
-            None => Some(format!("{name} does not vote any more")),
+            None => Some(format!("{name} is no longer a voter")),
         }
     }
 
@@ -63,34 +63,35 @@ impl Capacity {
     /// qualify, returns a message with the cause and a remedy.
     pub(super) fn machines_for_child(&self, parent: ShardId) -> Result<Vec<String>, String> {
         if self.cluster.shards.len() >= SHARDS_MAX {
-            return Err(format!("a cluster has at most {SHARDS_MAX} shards"));
+            return Err(format!("a cluster can have at most {SHARDS_MAX} shards"));
         }
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
             let way_out = match (parent, self.has_placement) {
                 _ if lacks.contains(NOT_REPORTED) => "Retry in a moment",
-                _ if lacks.contains("does not answer") && !lacks.contains(" has ") => {
-                    "Bring it back, or replace it"
+                _ if lacks.contains("is unreachable") && !lacks.contains(" has ") => {
+                    "Bring the node back online, or replace it"
                 }
                 (ShardId::ROOT, _) if lacks.contains(INSUFFICIENT_MEMORY) => &format!(
-                    "Until then every member has all keys, so more machines don't help. Raise the \
-                     memory limit for the time of the growth, with {}. If the machines lack that \
-                     memory, replace them by larger ones, or by nodes with the disk engine",
+                    "Before the first split, every member stores all keys, so adding nodes does \
+                     not help. Raise the memory limit while the cluster grows, with {}. If the \
+                     hosts do not have that much memory, replace them with larger hosts, or with \
+                     nodes that use the disk engine",
                     raising_memory(2 * shard.bytes, 0)
                 ),
                 (ShardId::ROOT, _) => {
-                    "Until then every member has all keys, so more machines don't help: make room, \
-                     or replace the members by larger ones"
+                    "Before the first split, every member stores all keys, so adding nodes does \
+                     not help: free up space, or replace the members with larger nodes"
                 }
-                (_, false) => "Make room, or run `quorate shard balance` and let new machines join",
-                (_, true) => "Make room, or let new machines join",
+                (_, false) => "Free up space, or run `quorate shard balance` and add nodes",
+                (_, true) => "Free up space, or add nodes",
             };
             let bytes = size::rounded(shard.bytes);
             let count = shard.voters.len();
-            let machines = if count == 1 { "1 machine" } else { &format!("{count} machines") };
+            let machines = if count == 1 { "1 node" } else { &format!("{count} nodes") };
             format!(
-                "a split of {} needs room for a copy of it, {bytes}, on {machines}, but {lacks}. \
-                 {way_out}",
+                "splitting {} requires space for a copy of its data ({bytes}) on {machines}, but \
+                 {lacks}. {way_out}",
                 parent.name()
             )
         })
@@ -150,17 +151,14 @@ mod tests {
     fn a_growth_is_refused_beforehand_if_any_of_its_splits_would_be() {
         assert_eq!(capacity(3, 5 * GIB).check_growth(64), Ok(()));
         let why = capacity(3, GIB).check_growth(65).unwrap_err();
-        assert!(why.starts_with("only 64 shards") && why.contains("as many shards as"), "{why}");
+        assert!(why.starts_with("only 64 shards") && why.contains("shards per node"), "{why}");
         assert_eq!(capacity(6, GIB).check_growth(128), Ok(()));
     }
 
     #[test]
     fn a_shard_with_more_than_half_of_the_memory_needs_as_many_new_machines_as_it_has() {
         let why = capacity(5, 6 * GIB).check_growth(2).unwrap_err();
-        assert!(
-            why.contains("n1 has too little memory") && why.ends_with("machines join"),
-            "{why}"
-        );
+        assert!(why.contains("n1 has too little memory") && why.ends_with("add nodes"), "{why}");
         assert_eq!(
             capacity(6, 6 * GIB).machines_for_child(ShardId::FIRST).unwrap(),
             ["n4", "n5", "n6"]

@@ -38,7 +38,7 @@ pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option
                 sizes.insert(shard, bytes);
             }
             Some(Err(error)) => {
-                failure = Some(format!("the size of shard {shard} can't be found: {error}"));
+                failure = Some(format!("the size of shard {shard} can't be determined: {error}"));
                 unsampled.push((shard, slots.clone()));
             }
             None if status(shard)

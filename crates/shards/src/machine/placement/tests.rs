@@ -71,7 +71,10 @@ fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() 
     let moves = Vec::from_iter(before.moves_to(&after).iter().map(Move::to_string));
     assert_eq!(moves, ["shard 1 moves from n0 to n3, because n0 is lost"]);
     let why = after.obstacle(|_| true).unwrap();
-    assert!(why.starts_with("shard 2 can't leave n0") && why.contains("n3 has too little memory"));
+    assert!(
+        why.starts_with("shard 2 can't be moved off n0")
+            && why.contains("n3 has too little memory")
+    );
 }
 
 #[test]

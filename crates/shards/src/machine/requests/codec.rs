@@ -114,7 +114,7 @@ fn read_export(reader: &mut Reader) -> Result<Option<Export>, DecodeError> {
 }
 
 fn unreadable(error: DecodeError) -> Error {
-    Error::unknown(format!("the answer of the shard can't be read: {error}"))
+    Error::unknown(format!("the shard's response can't be decoded: {error}"))
 }
 
 pub(super) fn encode_item(item: &Item) -> Vec<u8> {
