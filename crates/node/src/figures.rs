@@ -1,4 +1,5 @@
-//! The figures of a node that are not in its status.
+//! Exports the node's metrics that are not derived from its [`Status`], such as latency histograms
+//! and the resource usage of the process.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use quorate_env::Usage;
 use crate::driver::Driver;
 use crate::node::Node;
 
-/// How long the steps of a member's writes have taken.
+/// Latency histograms for the stages of a member's writes: log fsync, commit and apply.
 #[derive(Debug, Default)]
 pub struct Durations {
     fsync: Histogram,
@@ -21,7 +22,7 @@ pub struct Durations {
 }
 
 impl Durations {
-    /// Adds those of another member.
+    /// Adds the samples in `other` to these histograms, to aggregate several members of one node.
     pub fn merge(&self, other: &Self) {
         self.fsync.merge(&other.fsync);
         self.commit.merge(&other.commit);
@@ -30,14 +31,15 @@ impl Durations {
 }
 
 impl Node {
-    /// Those since its start.
+    /// Returns the write latency histograms that this member has recorded since it started.
     pub fn durations(&self) -> Durations {
         let Driver { replica, volume, .. } = &*self.driver.borrow();
         let (commit, apply) = (replica.timings().commit.clone(), replica.timings().apply.clone());
         Durations { fsync: volume.fsyncs.clone(), commit, apply }
     }
 
-    /// Its figures, with a status and durations that may be those of the whole machine.
+    /// Builds the node's metrics from `status` and `durations`. In a sharded cluster, the caller
+    /// passes values that are aggregated over the root group and this node's shard replicas.
     pub fn figures_with(&self, status: &Status, durations: &Durations) -> Figures {
         let driver = self.driver.borrow();
         let mut figures = Figures::of(status, driver.local.config.version);
@@ -108,14 +110,16 @@ fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mu
     watchers.describe(figures);
 }
 
-/// When the cluster's last good scheduled backup was begun, if this node made it.
+/// Returns the start time (Unix milliseconds) of the cluster's last successful scheduled backup, if
+/// this node created that backup.
 fn scheduled_ms(Driver { replica, local, .. }: &Driver) -> Option<u64> {
     let (_, record) = replica.keyspace().backups();
     let last = History::of(&local.identity.cluster.to_string(), record).last?;
     (last.by == local.identity.name).then_some(last.at_ms)
 }
 
-/// What the other members have lately reported about themselves.
+/// Adds the clock offset and disk latency of each other member, based on its recent gossip
+/// messages.
 fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures) {
     let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
     let heard = Vec::from_iter(replica.members().iter().filter_map(|(node, member)| {

@@ -34,7 +34,8 @@ struct MemoryCheck {
     data_bytes: u64,
     /// True if the joining node will become a voter, and false for a permanent learner or a spare.
     will_vote: bool,
-    /// True if the joining node has the name of a member whose memory limit the leader does not know.
+    /// True if the joining node has the name of a member whose memory limit the leader does not
+    /// know.
     rebuilds_unknown_member: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The replica's part of the status.
+//! Fills in the fields of a node's status that describe its replica.
 
 use quorate_api::Status;
 use quorate_api::alarm::{AlarmKind, AlarmKinds};

@@ -1,6 +1,6 @@
-//! Nanoseconds per command of the front-end alone: decode, look up, submit, take the answer,
-//! encode. The member answers at once and the socket is a loop in memory. Under `cargo test` a few
-//! rounds only, so that this never rots.
+//! Measures the nanoseconds per command spent in the Redis front-end: decoding, command lookup,
+//! submission, and encoding the reply. The fake node responds immediately, and the socket is in
+//! memory. `cargo test` runs only a few iterations, to check that the benchmark still works.
 //!
 //! `cargo bench -p quorate-resp`
 

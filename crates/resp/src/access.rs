@@ -1,4 +1,4 @@
-//! The user of a connection, and its rights.
+//! Tracks the user that a connection is authenticated as, and checks that user's permissions.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

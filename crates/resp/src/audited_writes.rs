@@ -1,5 +1,5 @@
-//! Records a connection's writes in the audit log. This wraps the node's session, so it sees every
-//! write, and costs nothing on a node that does not record them.
+//! Records a connection's writes in the audit log. The recorder wraps the node's session, so it
+//! sees every write, and adds no overhead if writes are not audited.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! What a connection waits for before its next command is executed.
+//! Tracks the operation that a connection must wait for before it executes its next command.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;

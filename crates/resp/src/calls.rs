@@ -1,10 +1,10 @@
-//! Statistics of each command for INFO: calls, time and failures.
+//! Collects per-command statistics for INFO: calls, duration and failures.
 //!
-//! Reading the clock costs more than many commands do. So a [`Meter`] reads it once a turn, and
-//! spreads the time in which the connection was busy evenly over the commands that it answered. If
-//! a pipeline of 1000 GETs takes a millisecond, each counts as a microsecond. The sum is the time
-//! that clients waited for this node, without the network. Percentiles are of the whole time, the
-//! millisecond: with shares, a pipeline would hide a slow disk.
+//! Reading the clock is more expensive than many commands, so a [`Meter`] reads it once per poll of
+//! the connection, and divides the busy time evenly among the completed commands. If a pipeline of
+//! 1000 GETs takes a millisecond, each GET counts as a microsecond. The sum is the time that
+//! clients waited for this node, excluding the network. Percentiles record the full millisecond,
+//! because divided times would let a pipeline hide a slow disk.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;

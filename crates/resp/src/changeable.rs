@@ -1,4 +1,4 @@
-//! The settings that change while a node runs, for CONFIG and for the program around the node.
+//! Applies runtime changes to settings, on behalf of CONFIG SET or the program that hosts the node.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

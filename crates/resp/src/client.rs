@@ -1,4 +1,5 @@
-//! A Redis client for the command line and for tests. It is simple rather than fast.
+//! Implements a Redis client for the command-line tools and tests. It favours simplicity over
+//! speed.
 
 use std::io;
 

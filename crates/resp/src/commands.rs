@@ -1,4 +1,5 @@
-//! The commands that the connection answers itself, one file each.
+//! Dispatches the commands that the front-end executes itself instead of submitting them to the
+//! node. The submodules implement these commands.
 
 pub(crate) mod acl;
 mod adding_up;

@@ -1,9 +1,9 @@
-//! Confirms a login after a read barrier (`docs/decisions/0025`).
+//! Rechecks a login after a read barrier (`docs/decisions/0025`).
 //!
-//! A node that is behind may accept a password that was removed. So it answers a login at once, but
-//! then catches up and checks the login again. Until then, commands that need the cluster wait.
-//! Those that the node answers alone do not: operators and monitoring need them most when there is
-//! no leader.
+//! A lagging node may accept a password that has been removed. The node replies to a login
+//! immediately, then catches up with the leader and verifies the login again. Commands that require
+//! the cluster wait for this confirmation. Local commands do not wait, because operators and
+//! monitoring systems need them most when there is no leader.
 
 pub(crate) mod unconfirmed;
 

@@ -1,9 +1,9 @@
-//! One connection: a single poll function that reads, executes, answers and writes.
+//! Drives a client connection with a single poll function, which never spawns a task.
 //!
-//! A turn executes what has arrived, takes the node's answers, and ends with one write. Work per
-//! turn is bounded. Some clients write a whole pipeline before they read. Their commands are
-//! executed while there is memory for the replies, and refused after that. No task is ever started
-//! here.
+//! Each poll executes the received commands, collects the node's responses, and ends with one
+//! socket write. The work per poll is bounded. Some clients send a whole pipeline before reading
+//! any reply. Their commands are executed while there is memory for the replies, and are refused
+//! after that.
 
 use std::io;
 use std::rc::Rc;

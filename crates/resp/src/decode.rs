@@ -1,8 +1,9 @@
-//! The incremental decoder of requests. It finds the position of each argument, and copies nothing.
+//! Decodes requests incrementally. The decoder records the position of each argument instead of
+//! copying it.
 //!
-//! A [`Decoder`] never looks at a byte of a large argument: it jumps from header to header, and a
-//! command that arrives in a thousand pieces costs one header more per piece. It never panics and
-//! accepts no more than [`quorate_api::limits`] allow.
+//! A [`Decoder`] never scans the contents of a large argument, but skips from one length header to
+//! the next. If a command arrives in many fragments, each fragment only costs parsing one extra
+//! header. The decoder never panics, and enforces [`quorate_api::limits`].
 
 use quorate_api::Span;
 use quorate_api::limits::{

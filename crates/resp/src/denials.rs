@@ -1,4 +1,4 @@
-//! ACL LOG: what was denied lately on this node, and to whom.
+//! Stores the entries of ACL LOG: the requests that this node has recently denied, and their users.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -1,5 +1,5 @@
-//! Diagnostics for operators: which commands are slow, and which client sends what. They cover the
-//! Redis clients of this node, and their size is limited.
+//! Collects diagnostics for operators, such as slow commands and the commands that each client
+//! sends. The diagnostics cover this node's Redis clients, and use bounded memory.
 
 pub(crate) mod hot_keys;
 pub(crate) mod monitors;

@@ -1,4 +1,4 @@
-//! `docs/reference/commands.md`, from the command table.
+//! Generates `docs/reference/commands.md` from the command table and the notes in this file.
 
 use quorate_api::command::{self, Family, Flags, missing};
 use quorate_api::{CommandId, Spec};

@@ -1,4 +1,4 @@
-//! Encodes replies for either version of the protocol, into a buffer that is reused.
+//! Encodes replies as RESP2 or RESP3 into a reusable buffer.
 
 use quorate_api::{Answer, Reply, double};
 

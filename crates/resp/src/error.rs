@@ -1,5 +1,6 @@
-//! Errors on the wire. Only this file spells `CLUSTERDOWN`, `UNKNOWN` and the other failures of a
-//! node. Errors of commands are spelt by [`ErrorCode::word`], because scripts read them, too.
+//! Formats error replies. This file maps node failures to error codes such as `CLUSTERDOWN` and
+//! `UNKNOWN`. The codes of command errors come from [`ErrorCode::word`], because scripts also need
+//! them.
 
 use std::borrow::Cow;
 

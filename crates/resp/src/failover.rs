@@ -1,7 +1,8 @@
-//! Leads clients to the nodes that can serve them (`docs/decisions/0033`).
+//! Makes clients fail over to a node that can serve them (`docs/decisions/0033`).
 //!
-//! Clients of Sentinel and Cluster look for another node when a connection breaks, and not after an
-//! error. So a node that is cut off from the majority answers what it owes, and then closes.
+//! Sentinel and Cluster clients look for another node when a connection breaks, but not after an
+//! error reply. A node that is partitioned from the majority therefore sends its outstanding
+//! replies, and then closes the connection.
 
 mod events;
 

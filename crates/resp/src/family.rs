@@ -1,5 +1,5 @@
-//! The names of command families. They are derived from the enum, so a new family needs no change
-//! here.
+//! Provides the names of command families. The names are derived from the enum, so adding a family
+//! requires no change here.
 
 use quorate_api::command::Family;
 use quorate_api::{CommandId, Spec};

@@ -1,4 +1,4 @@
-//! The figures of the Redis front-end.
+//! Exports the metrics of the Redis front-end.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Inline commands: words separated by white space, with quotes and escapes as in Redis'
-//! `sdssplitargs`.
+//! Parses inline commands: arguments separated by whitespace, with the same quoting and escapes as
+//! Redis' `sdssplitargs`.
 
 use quorate_api::Span;
 

@@ -1,5 +1,5 @@
-//! A connection's read buffer: small while there is little to read, grown exactly for large
-//! arguments, and none at all while the connection is idle.
+//! Manages a connection's read buffer. The buffer stays small under light traffic, grows to the
+//! exact size of a large argument, and is released while the connection is idle.
 
 use std::future::Future;
 use std::io;

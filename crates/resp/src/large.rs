@@ -1,5 +1,5 @@
-//! Encodes a large reply piece by piece, as its client reads it. Encoding a million elements at
-//! once would keep other clients waiting, and need twice the memory.
+//! Encodes a large reply in chunks, as the client reads it. Encoding a million elements at once
+//! would block other clients and double the memory usage.
 
 use std::vec::IntoIter;
 

@@ -1,9 +1,12 @@
-//! Front-end: the Redis protocol, and a client for it.
+//! Implements the Redis protocol front-end, and a Redis client.
 //!
-//! [`Server`] and [`serve()`] serve a member's clients through [`quorate_api::Api`]. [`Client`] is
-//! the other side. Nothing here knows what a key holds, that there is consensus, or how a socket is
-//! opened. The path of a command: `connection` reads, `decode` finds its arguments, `session`
-//! decides who answers, `replies` keeps the order, `encode` writes.
+//! [`Server`] and [`serve()`] serve a node's clients through [`quorate_api::Api`]. [`Client`] is
+//! the client side. This crate does not depend on how values are stored, on consensus, or on how
+//! sockets are opened.
+//!
+//! A command passes through these modules: `connection` reads it, `decode` locates its arguments,
+//! `session` executes it locally or submits it to the node, `replies` keeps the replies in order,
+//! and `encode` serializes them.
 
 mod access;
 mod audited_writes;

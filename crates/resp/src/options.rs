@@ -1,4 +1,5 @@
-//! The options of the front-end: password, names, and the settings that CONFIG shows.
+//! Defines the front-end's configuration: the password, names, and the settings that CONFIG
+//! reports.
 
 use std::fmt;
 use std::rc::Rc;

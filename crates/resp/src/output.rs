@@ -1,5 +1,6 @@
-//! Encoded replies on their way to the client. Usually they fit into one buffer from the server's
-//! pool. For a slow client they become a queue of pieces, and each piece is freed when it is sent.
+//! Buffers encoded replies until they are sent. Replies usually fit into one buffer from the
+//! server's pool. For a slow client, the output becomes a queue of chunks, and each chunk is freed
+//! once it is sent.
 
 use std::collections::VecDeque;
 use std::io;

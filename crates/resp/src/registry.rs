@@ -1,4 +1,5 @@
-//! The connections of a server: what CLIENT LIST shows of each, and how CLIENT KILL reaches it.
+//! Tracks a server's open connections, so that CLIENT LIST can describe them and CLIENT KILL can
+//! close them.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;

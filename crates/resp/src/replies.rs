@@ -1,7 +1,8 @@
-//! The queue of replies. It keeps them in the order of their commands.
+//! Queues replies so that they are sent in command order.
 //!
-//! The answers of the node come later than those of the front-end. While none is awaited, replies
-//! go straight to the output; otherwise they wait in slots. A run of awaited answers is one slot.
+//! The node responds asynchronously, while the front-end's own replies are available immediately.
+//! If no response from the node is pending, replies go straight to the output. Otherwise they wait
+//! in queue slots. Consecutive pending responses share one slot.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,5 @@
-//! Serves a new connection, or tells its client why it is refused.
+//! Serves a new connection, or sends the client an error that explains why the connection is
+//! refused.
 
 use std::future::poll_fn;
 use std::pin::pin;

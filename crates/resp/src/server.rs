@@ -1,4 +1,4 @@
-//! What all connections of a node share.
+//! Holds the state that all Redis connections of a node share.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};

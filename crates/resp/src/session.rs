@@ -1,7 +1,7 @@
-//! The state of one connection. Nothing here touches the socket.
+//! Holds the protocol state of one connection. This module performs no socket I/O.
 //!
-//! `dispatch` takes commands in, `answers` sends replies out, `counting` keeps the statistics,
-//! `noting` feeds the diagnostics, and `reporting` notes what was denied.
+//! `dispatch` routes incoming commands, `answers` produces replies, `counting` updates statistics,
+//! `noting` feeds the diagnostics, and `reporting` logs denied requests.
 
 mod answers;
 mod counting;

@@ -1,7 +1,8 @@
-//! The settings that CONFIG shows on every node. The binary adds those of its own node.
+//! Lists the settings that CONFIG reports on every node. The server binary adds node-specific
+//! settings.
 //!
-//! A setting of Redis is listed if clients read it and it has a true value here. All others are
-//! unknown.
+//! A Redis setting is listed only if clients read it and Quorate can report an accurate value.
+//! CONFIG treats all other settings as unknown.
 
 use quorate_api::EvictionSettings;
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};

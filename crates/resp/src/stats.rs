@@ -1,4 +1,4 @@
-//! What the front-end counts: plain figures for INFO and metrics.
+//! Defines the front-end's counters, which INFO and the metrics report.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Limits the number of clients that have not logged in, and their time. [`crate::decode::Trust`]
-//! limits what they may send.
+//! Limits the number of unauthenticated connections, and how long they may stay open.
+//! [`crate::decode::Trust`] limits the size of their requests.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
-//! SUBSCRIBE and UNSUBSCRIBE, a few hundred topics in each turn of the connection.
+//! Executes SUBSCRIBE and UNSUBSCRIBE incrementally, a few hundred channels or patterns per poll of
+//! the connection.
 //!
-//! A SUBSCRIBE takes all of its topics or none. So its confirmations, and all messages, are kept
-//! back until the last topic is accepted.
+//! A SUBSCRIBE succeeds for all of its arguments or for none. Its confirmations and all messages
+//! are therefore held back until the last subscription is accepted.
 
 use bytes::Bytes;
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec, Topic, TopicKind};

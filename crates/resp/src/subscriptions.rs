@@ -1,7 +1,7 @@
-//! What a connection has subscribed to, and its messages on the way into the output.
+//! Tracks a connection's subscriptions, and moves published messages into its output buffer.
 //!
-//! While the client has other things to read, messages wait in the node, where all subscribers
-//! share them.
+//! While the client has unread output, messages stay queued in the node, where all subscribers
+//! share one copy.
 
 use std::collections::BTreeSet;
 use std::task::Waker;

@@ -1,7 +1,8 @@
-//! A connection with a cache: which of its reads are tracked, and how invalidations reach it.
+//! Implements client-side caching for a connection: it decides which reads are tracked, and
+//! delivers invalidations.
 //!
-//! The node fills the connection's queue. From there an invalidation goes into the output, between
-//! two replies, or into the queue of the connection that REDIRECT has named.
+//! The node adds invalidations to the connection's queue. The connection writes each invalidation
+//! to its output between two replies, or forwards it to the queue of the REDIRECT target.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

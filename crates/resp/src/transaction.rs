@@ -1,5 +1,5 @@
-//! MULTI/EXEC on the side of the connection: what is queued, what goes to the node as one
-//! transaction, and where local replies are spliced into its answer.
+//! Implements the connection's side of MULTI/EXEC. It queues commands, submits the node's commands
+//! as one transaction, and merges the replies of local commands into the node's response.
 
 use quorate_api::limits::{CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
 use quorate_api::scope::is_cross_slot;

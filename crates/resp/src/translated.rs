@@ -1,6 +1,6 @@
-//! Commands that the node does not know. The connection translates them into other commands, and
-//! converts the reply. So they add nothing to the log's format, and work in a cluster of mixed
-//! versions.
+//! Translates commands that the node does not implement into commands that it does, and converts
+//! the replies. Translated commands need no change to the log format, so they work in a
+//! mixed-version cluster.
 
 mod dump;
 pub(crate) mod function;

@@ -1,12 +1,13 @@
-//! One limit on the unread replies of all connections.
+//! Enforces a node-wide memory limit on replies that clients have not read yet.
 //!
-//! Each connection may have a small output; only the rest counts. At the limit, a read gets an
-//! error instead of its answer. A write has already taken effect when its answer comes, so that is
-//! always sent. Writes that return values are therefore refused before they are submitted. Queued
-//! replies are dropped only if their client reads nothing while others are refused.
+//! Each connection has a small allowance that does not count towards the limit. At the limit, a
+//! read returns an error instead of its result. A write has already taken effect when its response
+//! arrives, so its reply is always sent. Writes that return values are therefore refused before
+//! they are submitted. Queued replies are dropped only if their client reads nothing while other
+//! clients are being refused.
 //!
-//! A client may write a whole pipeline before it reads the first reply, so waiting for it would
-//! never end. Its commands are executed up to the limit, and refused beyond it.
+//! A client may send a whole pipeline before it reads the first reply, so waiting for the client to
+//! read would deadlock. Its commands are executed up to the limit, and refused beyond it.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! A reply as a client owns it, and its incremental decoder.
+//! Defines the owned reply type that the Redis client returns, and its incremental decoder.
 
 use bytes::Bytes;
 use quorate_api::limits::{INLINE_BYTES_MAX, NESTING_MAX};

@@ -1,4 +1,4 @@
-//! The keys a connection watches, each with the revision it had.
+//! Stores the keys that a connection watches, and the revision of each key at the time of WATCH.
 
 use std::collections::BTreeMap;
 

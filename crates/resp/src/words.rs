@@ -1,4 +1,5 @@
-//! The words of a command: how they are compared, read as a database, and shown in errors.
+//! Compares command arguments, parses them as database numbers, and formats them for error
+//! messages.
 
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId, Reply, Spec, glob};

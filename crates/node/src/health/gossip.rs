@@ -178,7 +178,8 @@ impl Gossip {
         self.smallest_memory_of_others().map_or(own, |others| others.min(own))
     }
 
-    /// The lowest memory limit of the other members, or `None` if none has reported a current limit.
+    /// The lowest memory limit of the other members, or `None` if none has reported a current
+    /// limit.
     pub(crate) fn smallest_memory_of_others(&self) -> Option<u64> {
         self.with_current_limit().map(|(_, last)| last.report.max_memory_bytes).min()
     }

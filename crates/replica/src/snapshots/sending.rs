@@ -1,4 +1,5 @@
-//! A snapshot on its way to a member.
+//! Sends snapshots from the leader to members that can't catch up from the Raft log, and records
+//! why a transfer failed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,5 @@
-//! The ACL command. Changes go through the log; lists come from this node's state.
+//! Implements the ACL command. Changes are replicated through the Raft log, while queries read this
+//! node's local state.
 
 pub(crate) mod set_user;
 

@@ -1,6 +1,8 @@
-//! Recognizes clients that send PUBSUB to all nodes and add the answers up (`docs/decisions/0055`).
+//! Detects cluster clients that send PUBSUB to every node and sum the replies
+//! (`docs/decisions/0055`).
 //!
-//! Every node knows the subscribers of all. So only the master may count them for such a client.
+//! Every node knows the cluster-wide subscriber counts, so only the master reports them to such a
+//! client. Otherwise the client would count each subscriber several times.
 
 use crate::commands::role::host_and_port;
 use crate::session::Session;

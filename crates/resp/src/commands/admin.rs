@@ -1,4 +1,5 @@
-//! WAIT, WAITAOF and SCRIPT KILL: requests to the node that are not commands on keys.
+//! Implements WAIT, WAITAOF and SCRIPT KILL, which are sent to the node as administrative requests,
+//! and CLIENT UNBLOCK.
 
 use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, CommandId, Reply};

@@ -1,4 +1,4 @@
-//! AUTH.
+//! Implements the AUTH command.
 
 use quorate_api::acl::{DEFAULT_USER, Proof};
 use quorate_api::{Args, Reply};

@@ -1,4 +1,4 @@
-//! CLIENT: lists, configures and closes connections.
+//! Implements the CLIENT command, which lists, configures and closes connections.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! CLUSTER, on a node with `--cluster-mode` (`docs/decisions/0033`).
+//! Implements the CLUSTER command for nodes with `--cluster-mode` (`docs/decisions/0033`).
 //!
-//! Ports are integers here, unlike in the replies of SENTINEL.
+//! CLUSTER replies encode ports as integers, whereas SENTINEL replies use strings.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,5 @@
-//! COMMAND: the command table, as clients and redis-cli read it.
+//! Implements COMMAND, which returns the command table in the format that client libraries and
+//! redis-cli expect.
 
 use quorate_api::command::{self, Categories, Flags, Keys};
 use quorate_api::{Args, OwnedArgs, Reply, Spec};

@@ -1,4 +1,4 @@
-//! CONFIG: shows and changes the settings of this node, and those that all nodes share.
+//! Implements CONFIG, which reads and changes both per-node and cluster-wide settings.
 
 use bytes::Bytes;
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};

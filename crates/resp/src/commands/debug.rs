@@ -1,4 +1,5 @@
-//! DEBUG, for tests of clients: SLEEP, which delays this connection only, ERROR and PROTOCOL.
+//! Implements the DEBUG subcommands that client test suites use: ERROR, PROTOCOL and SLEEP. SLEEP
+//! only delays the calling connection.
 
 use std::time::Duration;
 

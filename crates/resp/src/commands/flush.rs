@@ -1,8 +1,9 @@
-//! FLUSHDB, FLUSHALL and SWAPDB of a client that watches keys which don't exist.
+//! Handles FLUSHDB, FLUSHALL and SWAPDB from a client that is watching nonexistent keys.
 //!
-//! A flush leaves no trace of a key. So the node can't tell whether a watched key was created in
-//! between, and breaks the watch. If the client itself flushes, the connection can avoid that: one
-//! transaction flushes and reads the revisions again, provided that nothing has touched the keys.
+//! A flush keeps no record of the removed keys. The node therefore can't tell whether a watched key
+//! was created before the flush, and invalidates the watch. The connection avoids this for the
+//! client's own flush: provided that the watched keys are unchanged, it flushes and rereads their
+//! revisions in one transaction.
 
 use quorate_api::scope::is_cross_slot;
 use quorate_api::{

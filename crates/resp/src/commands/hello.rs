@@ -1,4 +1,4 @@
-//! HELLO, RESET and QUIT: how a connection begins, begins again, and ends.
+//! Implements HELLO, RESET and QUIT, which initialize, reset and close a connection.
 
 use quorate_api::{Args, ErrorCode, Reply};
 

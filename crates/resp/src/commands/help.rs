@@ -1,4 +1,4 @@
-//! The HELP subcommands, made from the table of subcommands.
+//! Generates the replies of the HELP subcommands from the subcommand table.
 
 use std::borrow::Cow;
 

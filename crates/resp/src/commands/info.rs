@@ -1,4 +1,5 @@
-//! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
+//! Implements INFO, which reports node and front-end statistics in the standard Redis sections and
+//! in Quorate's own sections.
 
 mod shards;
 

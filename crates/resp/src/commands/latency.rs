@@ -1,4 +1,5 @@
-//! LATENCY: spikes and histograms of the time for which clients have waited.
+//! Implements LATENCY, which reports spikes and histograms of the time that clients waited for
+//! replies.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! MEMORY STATS and MEMORY DOCTOR. The node answers MEMORY USAGE.
+//! Implements MEMORY STATS and MEMORY DOCTOR. MEMORY USAGE is submitted to the node instead.
 
 use quorate_api::{Args, Reply, Status};
 

@@ -1,4 +1,4 @@
-//! MONITOR: shows the commands that the Redis clients of this node send.
+//! Implements MONITOR, which streams the commands that this node receives from Redis clients.
 
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{CommandId, OwnedArgs, Reply, command};

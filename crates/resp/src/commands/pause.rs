@@ -1,5 +1,5 @@
-//! CLIENT PAUSE and UNPAUSE: the commands of this node's Redis clients wait. HTTP clients and other
-//! nodes are not affected.
+//! Implements CLIENT PAUSE and UNPAUSE, which suspend and resume the Redis commands sent to this
+//! node. Other nodes, and HTTP endpoints other than `/v1/commands`, are not affected.
 
 pub(crate) mod state;
 

@@ -1,4 +1,4 @@
-//! The commands of pub/sub.
+//! Implements the pub/sub commands.
 
 use std::task::{Context, Poll, ready};
 

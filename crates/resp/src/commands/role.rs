@@ -1,4 +1,5 @@
-//! ROLE and LEADER: name the leader, as Redis and hraftd do.
+//! Implements ROLE (as in Redis) and LEADER (as in hraftd), which tell a client which node is the
+//! leader.
 
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Reply, Status};

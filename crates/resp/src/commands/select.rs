@@ -1,4 +1,4 @@
-//! SELECT: the database of the connection's next commands.
+//! Implements SELECT, which sets the database for the connection's subsequent commands.
 
 use quorate_api::{Args, Reply};
 

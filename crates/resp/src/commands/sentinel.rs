@@ -1,7 +1,8 @@
-//! SENTINEL: every node is a sentinel of its own group, whose master is the leader
-//! (`docs/decisions/0033`).
+//! Implements SENTINEL. Every node acts as a sentinel for its own Raft group, and reports the
+//! leader as the master (`docs/decisions/0033`).
 //!
-//! All values are bulk strings, also numbers. An entry is a map, which RESP2 sends as a flat array.
+//! All values are bulk strings, including numbers. Each entry is a map, which RESP2 encodes as a
+//! flat array.
 
 use quorate_api::topology::{Group, Member};
 use quorate_api::{Args, ErrorCode, Reply, ReplyError};

@@ -1,4 +1,5 @@
-//! SLOWLOG and HOTKEYS: which commands were slow, and which keys are named most often.
+//! Implements SLOWLOG and HOTKEYS, which report slow commands and the most frequently accessed
+//! keys.
 
 use quorate_api::{Args, Reply};
 

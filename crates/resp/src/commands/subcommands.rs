@@ -1,4 +1,4 @@
-//! Finds and checks subcommands.
+//! Looks up subcommands, and checks the number and size of their arguments.
 
 use quorate_api::command::arity_fits;
 pub(crate) use quorate_api::command::subcommand::{

@@ -1,4 +1,5 @@
-//! REPLCONF and SYNC, as far as they fetch an RDB file: for `redis-cli --rdb` and `quorate export`.
+//! Implements the subset of REPLCONF and SYNC that `redis-cli --rdb` and `quorate export` need to
+//! download an RDB file.
 
 pub(crate) mod state;
 

@@ -1,8 +1,9 @@
-//! Converts the table's notation (`key [EX seconds | KEEPTTL] [key ...]`) to Redis' argument maps,
-//! which redis-cli uses for its hints.
+//! Converts the command table's syntax notation (`key [EX seconds | KEEPTTL] [key ...]`) to Redis'
+//! argument maps, which redis-cli uses for its hints.
 //!
-//! Words in upper case are literal tokens; the words in lower case after them are their values. `[
-//! ]` is optional, `< >` groups, `|` separates alternatives, `[x ...]` after `x` repeats it.
+//! Upper-case words are literal tokens, and the lower-case words after them are their values. `[ ]`
+//! marks optional arguments, `< >` groups arguments, `|` separates alternatives, and `[x ...]`
+//! after `x` means that `x` can be repeated.
 
 use quorate_api::{CommandId, Reply, Spec};
 

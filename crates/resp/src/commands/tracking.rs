@@ -1,4 +1,5 @@
-//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
+//! Implements the client-side caching commands: CLIENT TRACKING, CACHING, GETREDIR and
+//! TRACKINGINFO.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -1,4 +1,5 @@
-//! MULTI, EXEC, DISCARD, WATCH and UNWATCH, as in Redis. The node checks the watched keys.
+//! Implements MULTI, EXEC, DISCARD, WATCH and UNWATCH. The node, not the connection, checks whether
+//! watched keys have changed.
 
 use bytes::Bytes;
 use quorate_api::{

@@ -1,4 +1,4 @@
-//! A login that is not confirmed yet, and the state of its read barrier.
+//! Holds a login that has not been confirmed yet, and the state of its read barrier.
 
 use quorate_api::Error;
 use quorate_api::acl::Proof;

@@ -1,5 +1,5 @@
-//! Commands that are well-formed but too large. They are discarded as they arrive, so that the
-//! client can finish writing, read the error, and go on.
+//! Skips commands that are well-formed but too large. Their bytes are discarded as they arrive, so
+//! that the client can finish sending, read the error, and keep using the connection.
 
 use quorate_api::limits::REFUSED_BYTES_MAX;
 

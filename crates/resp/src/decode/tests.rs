@@ -1,4 +1,4 @@
-//! Tests of the decoder.
+//! Tests the request decoder.
 
 use proptest::prelude::*;
 

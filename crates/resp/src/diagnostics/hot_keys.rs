@@ -1,7 +1,8 @@
-//! Finds the keys that clients name most often, from a sample of their commands.
+//! Finds the most frequently accessed keys by sampling commands.
 //!
-//! The counting is the Space-Saving algorithm of Metwally, Agrawal and El Abbadi: a key that has no
-//! counter takes over the lowest one. A key with more than its share of all counters keeps its own.
+//! Counting uses the Space-Saving algorithm of Metwally, Agrawal and El Abbadi: a key without a
+//! counter takes over the counter with the lowest count. With N counters, any key that accounts for
+//! more than 1/N of the samples is guaranteed to have a counter.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

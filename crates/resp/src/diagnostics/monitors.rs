@@ -1,4 +1,4 @@
-//! The connections that have sent MONITOR, and the lines that they get.
+//! Tracks the connections in MONITOR mode, and formats the lines that they receive.
 
 use std::cell::RefCell;
 use std::io::Write as _;

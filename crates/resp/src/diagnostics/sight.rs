@@ -1,5 +1,5 @@
-//! What the diagnostics may show a user of other clients' work: only what one of its own commands
-//! would tell it, too.
+//! Decides which details of other clients' commands a user may see in diagnostics. A user only sees
+//! information that the user's own permissions already give access to.
 
 use quorate_api::command::{self, Family};
 use quorate_api::versioned::{KeyRange, RangeRequest, Request as _};

@@ -1,7 +1,8 @@
-//! The latest commands for which a client has waited long.
+//! Stores the most recent slow commands for SLOWLOG.
 //!
-//! A slow disk makes every write wait, and would soon replace all commands that are slow by
-//! themselves. So in a full log, the commands that only waited have a quarter of the places.
+//! A slow disk delays every write, and these writes would soon displace all commands that are slow
+//! to execute. When the slow log is full, commands that were only delayed are therefore limited to
+//! a quarter of its entries.
 
 use std::collections::VecDeque;
 use std::time::Duration;

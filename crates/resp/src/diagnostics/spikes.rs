@@ -1,4 +1,5 @@
-//! Redis' latency monitor: for each event, the worst duration of each second in which it was slow.
+//! Implements Redis' latency monitor. For each event, it records the longest duration in each
+//! second that had a latency spike.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

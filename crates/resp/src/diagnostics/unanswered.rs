@@ -1,9 +1,10 @@
-//! The beginnings of a connection's commands, kept until they are answered, for the slow log.
+//! Keeps a truncated copy of each pending command of a connection, for the slow log.
 //!
-//! The clock is read once a turn. So the commands that are answered together have one duration:
-//! the time since the reply before them, or since the first of them came. It is given to the one
-//! that the node has executed longest, or else to the first that may have waited for the node. The
-//! others count with their own execution.
+//! The clock is read once per poll of the connection, so commands that complete together share one
+//! measurement: the time since the previous reply, or since the first of these commands arrived.
+//! This duration is attributed to the command with the longest execution time, or else to the first
+//! command that may have waited for the node. The other commands are only charged their own
+//! execution time.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

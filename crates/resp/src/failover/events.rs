@@ -1,4 +1,5 @@
-//! Sentinel's events, such as `+switch-master`: the differences between two views of a group.
+//! Derives Sentinel events, such as `+switch-master`, by comparing the previous and current
+//! topology of a Raft group.
 
 use quorate_api::channels::SentinelEvent as Event;
 use quorate_api::topology::{Group, Member};

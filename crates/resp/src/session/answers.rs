@@ -1,5 +1,5 @@
-//! Turns answers into replies, in the order of their commands and within the limits on unread
-//! bytes.
+//! Converts the node's responses into replies, in command order and within the memory limits for
+//! unread replies.
 
 use std::task::{Context, Poll};
 

@@ -1,4 +1,4 @@
-//! Counts a connection's commands, their errors and their time, for INFO.
+//! Records the count, errors and duration of a connection's commands for INFO.
 
 use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, command};
 

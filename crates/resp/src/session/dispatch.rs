@@ -1,7 +1,7 @@
-//! Decides what happens to a command: it goes to the node, is answered here, or is refused.
+//! Decides whether a command is submitted to the node, executed by the front-end, or refused.
 //!
-//! A data command costs one lookup in the table and one submission. All other commands take the
-//! slow path, which makes every check.
+//! A data command takes the fast path: one lookup in the command table and one submission. All
+//! other commands take the slow path, which performs every check.
 
 use std::task::Poll;
 

@@ -1,4 +1,4 @@
-//! Shows a connection's commands to the [diagnostics](crate::diagnostics).
+//! Passes a connection's commands to the [diagnostics](crate::diagnostics).
 
 use std::time::Duration;
 

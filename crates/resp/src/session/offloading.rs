@@ -1,5 +1,5 @@
-//! Gives long work to the [worker](crate::worker): measuring a large answer, making the reply of
-//! DUMP or LCS, and decoding the payload of RESTORE.
+//! Offloads expensive work to the [worker](crate::worker) thread: computing the size of a large
+//! response, building the reply of DUMP or LCS, and decoding the payload of RESTORE.
 
 use std::task::{Context, Poll, ready};
 

@@ -1,4 +1,5 @@
-//! Reports failed logins, denied commands and unanswered flushes to ACL LOG and to the audit log.
+//! Reports failed logins, denied commands and flushes that received no response to ACL LOG and the
+//! audit log.
 
 use bytes::Bytes;
 use quorate_api::acl::{Denied, IN_SCRIPT};

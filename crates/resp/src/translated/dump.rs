@@ -1,4 +1,5 @@
-//! DUMP: a value as RESTORE takes it, here and in Redis.
+//! Implements DUMP, which serializes a value in the format that RESTORE accepts in Quorate and
+//! Redis.
 
 use quorate_api::{Args, CommandId, Kind, OwnedArgs, Reply, command};
 use quorate_rdb::{Field, Piece, words};

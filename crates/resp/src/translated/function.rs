@@ -1,4 +1,4 @@
-//! FUNCTION: each subcommand becomes a command of its own for the node. For KILL, see
+//! Translates each FUNCTION subcommand into a separate node command. For FUNCTION KILL, see
 //! [`crate::commands::admin`].
 
 use quorate_api::functions::{self, Policy, Running};

@@ -1,4 +1,4 @@
-//! IMPORT: each subcommand becomes a command of its own for the node.
+//! Translates each IMPORT subcommand into a separate node command.
 
 use quorate_api::{Args, CommandId, OwnedArgs, OwnedCall, Reply, Watch, command};
 

@@ -1,4 +1,4 @@
-//! LCS: the longest common subsequence of two values.
+//! Implements LCS, which computes the longest common subsequence of two strings.
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};

@@ -1,5 +1,5 @@
-//! RESTORE: turns a payload of DUMP from Quorate, Redis or Valkey into one write. That write has
-//! plain elements, so the log does not depend on the formats of dumps.
+//! Implements RESTORE by translating a DUMP payload from Quorate, Redis or Valkey into one write.
+//! The write contains decoded elements, so the Raft log does not depend on any dump format.
 
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command, stream_fields};

@@ -1,4 +1,4 @@
-//! SCRIPT: each subcommand becomes a command of its own for the node. For KILL, see
+//! Translates each SCRIPT subcommand into a separate node command. For SCRIPT KILL, see
 //! [`crate::commands::admin`].
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};

@@ -1,4 +1,4 @@
-//! The client, against the server in this crate.
+//! Tests the Redis client against this crate's server.
 
 use std::future::Future;
 use std::pin::pin;

@@ -1,4 +1,4 @@
-//! `docs/reference/commands.md` is the command table, in words.
+//! Checks that `docs/reference/commands.md` is up to date with the command table.
 
 use std::path::Path;
 

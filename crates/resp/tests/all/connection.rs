@@ -1,4 +1,4 @@
-//! The connection itself: pieces, pressure, fairness and memory.
+//! Tests connection handling: fragmented input, backpressure, fairness and memory usage.
 
 use std::sync::Arc;
 

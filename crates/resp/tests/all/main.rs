@@ -1,5 +1,5 @@
-//! The tests of connections, with a simple member behind them. They are one program, because each
-//! program costs a build and a link.
+//! Runs the connection tests against a fake node. All tests share one binary to reduce compile and
+//! link time.
 
 #![allow(
     clippy::indexing_slicing,

@@ -1,6 +1,6 @@
-//! COMMAND INFO, compared with a real redis-server for every command that both know. What differs
-//! is in [`DIFFERENCES`], each with its reason. Needs Redis 8.8 or later: `redis-server`, or the
-//! program that `QUORATE_TEST_REDIS_SERVER` names.
+//! Compares COMMAND INFO with a real Redis server for every command that both support.
+//! [`DIFFERENCES`] lists the expected differences and their reasons. Requires Redis 8.8 or later,
+//! either as `redis-server` or as the program named by `QUORATE_TEST_REDIS_SERVER`.
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};

@@ -1,7 +1,9 @@
-//! Replays `testscripts/*.resp`. `QUORATE_BLESS=1` writes down what was answered instead.
+//! Replays `testscripts/*.resp` and checks the replies. With `QUORATE_BLESS=1`, it rewrites the
+//! scripts with the actual replies instead.
 //!
-//! `> text` sends an inline command, `>> bytes` sends bytes as they are (both with escapes), `<` is
-//! a line that came back, `!` is something that happened. `@ word` acts: see [`Script::act`].
+//! `> text` sends an inline command, and `>> bytes` sends raw bytes (both support escapes). `<`
+//! marks a received line, and `!` marks an observed event. `@ word` performs an action: see
+//! [`Script::act`].
 
 use std::fmt::Write;
 use std::path::Path;

@@ -1,11 +1,13 @@
-//! The keys of the whole cluster, and the calls of scripts and the alarms of the whole machine.
+//! Aggregates the status of the root group and the shards: key counts for the whole cluster, and
+//! script call statistics and alarms for this node.
 
 use std::collections::BTreeMap;
 
 use quorate_api::Status;
 use quorate_api::status::ScriptCalls;
 
-/// Adds the figures of the shards to those of the root. Places in a log stay the root's.
+/// Adds the shards' key counts, script calls and alarms to the root group's status `sum`. Raft log
+/// indexes still refer to the root group.
 pub(super) fn with_shards(sum: Status) -> Status {
     let groups = || sum.shards.iter().map(|shard| &*shard.known).chain([&sum]);
     let (mut databases, mut calls) = (BTreeMap::new(), BTreeMap::new());

@@ -1,5 +1,6 @@
-//! The bytes of a report or a table. What follows them is ignored, so that later versions can add
-//! to them.
+//! Encodes and decodes the shard status [`Table`], which nodes exchange in their reports.
+//!
+//! The decoder ignores trailing bytes, so that later versions can append fields.
 
 use bytes::Bytes;
 use quorate_api::Status;
@@ -19,7 +20,7 @@ fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     numbers.iter().for_each(|number| put_varint(out, *number));
 }
 
-/// The first flag is the lowest bit.
+/// Packs up to eight flags into one byte, with the first flag in the least significant bit.
 fn put_flags(out: &mut Vec<u8>, flags: &[bool]) {
     out.push(flags.iter().rev().fold(0, |all, flag| all << 1 | u8::from(*flag)));
 }

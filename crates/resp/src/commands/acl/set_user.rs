@@ -1,4 +1,5 @@
-//! What a connection remembers of an ACL SETUSER, so that it can try again.
+//! Holds the state of a pending ACL SETUSER, so that the connection can retry it after a concurrent
+//! change to the user.
 
 use quorate_api::OwnedArgs;
 use quorate_api::audit::OpenRecord;

@@ -1,5 +1,5 @@
-//! INFO's section about the shards. Each has some lines like those of the section Raft, after
-//! `shard<number>_`, so that tools can judge its member as they judge a node.
+//! Builds the shards section of INFO. Each shard repeats some fields of the Raft section with the
+//! prefix `shard<number>_`, so that tools can check a shard's replica in the same way as a node.
 
 use quorate_api::Status;
 use quorate_api::shards::ShardStatus;

@@ -1,4 +1,4 @@
-//! The state of a CLIENT PAUSE, which all connections of a node share.
+//! Holds the state of a CLIENT PAUSE, which all connections of a node share.
 
 use quorate_env::Mono;
 

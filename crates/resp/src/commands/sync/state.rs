@@ -1,4 +1,4 @@
-//! What a connection keeps for SYNC.
+//! Holds a connection's state for an RDB download with SYNC.
 
 use quorate_api::audit::OpenRecord;
 use quorate_api::backup::{Backing, Export};

@@ -1,4 +1,5 @@
-//! The windows of the fake world: time stands still unless told otherwise; the rest is walled up.
+//! Provides a fake environment whose clock only advances when a test advances it. Facilities that
+//! the tests do not need are unavailable.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,5 @@
-//! A fake member: a map of strings, answers at once or when it is told to.
+//! Provides a fake node that stores strings in a map, and responds either immediately or when the
+//! test tells it to.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,5 +1,5 @@
-//! A world of one thread: a fake member, a clock that stands still, pipes for sockets, and turns
-//! that are given by hand until nobody wants one any more.
+//! Provides a single-threaded test harness with a fake node, a manual clock and in-memory pipes
+//! instead of sockets. The harness polls the connections until all of them are idle.
 
 #![allow(dead_code, unreachable_pub, reason = "each test binary uses its own part")]
 #![allow(
