@@ -220,7 +220,7 @@ test("a full store and backups beside the data show on every view", async (t) =>
   const banner = page.getByRole("alert");
   await sees(banner, `lowest max-memory, 4 MiB on ${other.id}`);
   await sees(banner, "quorate config set max-memory");
-  await sees(banner, "on the volume of the data");
+  await sees(banner, "on the data volume");
   await sees(card(page, "Doctor"), `4 MiB on ${other.id}`);
   await checkLooks(page, "store-full");
   await page.getByRole("link", { name: "Console" }).click();

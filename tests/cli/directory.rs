@@ -57,7 +57,7 @@ fn a_file_is_no_directory() {
     for place in [file.clone(), file.join("below")] {
         let ended = refused("n1", "127.0.0.1:0", &place);
         assert!(ended.err.contains("thesis.txt"), "{}", ended.err);
-        assert!(ended.err.contains(" is a file; give a directory"), "{}", ended.err);
+        assert!(ended.err.contains(" is a file; specify an existing or new directory"), "{}", ended.err);
     }
 }
 
@@ -68,8 +68,8 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
     let identity = dir.path().join("identity");
     for (spoil, what) in [
-        (&(|| std::fs::write(&identity, "").unwrap()) as &dyn Fn(), "its 0 bytes do not begin"),
-        (&|| std::fs::remove_file(&identity).unwrap(), "it is missing, although there is a log"),
+        (&(|| std::fs::write(&identity, "").unwrap()) as &dyn Fn(), "its 0 bytes do not start"),
+        (&|| std::fs::remove_file(&identity).unwrap(), "the file is missing, although a Raft log exists"),
     ] {
         spoil();
         let before = content(dir.path());
@@ -140,7 +140,7 @@ fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
     let before = content(&data);
     for (args, why) in [
         (&["--id", "n2"][..], "belongs to node \"n1\""),
-        (&["--engine", "disk"], "was made with the memory engine"),
+        (&["--engine", "disk"], "was created with the memory engine"),
         (&["--tls-cert", "no.pem", "--tls-key", "no.key"], "no.pem"),
     ] {
         let mut command = quorate();

@@ -24,7 +24,7 @@ def long_keys_of_each_type(t: Trial, size: int) -> None:
     assert t.run([["GET", f], ["EXISTS", a, b, c, d, e]]) == [b"v", 4]
 
 
-@stated.VALUE.case("is the most", stated.COMMANDS)
+@stated.VALUE.case("but the limit is", stated.COMMANDS)
 def a_large_string(t: Trial, size: int) -> None:
     assert t.run([["SET", "k", b"v" * size], ["GET", "k"]]) == ["OK", b"v" * size]
 
@@ -35,12 +35,12 @@ def a_large_body(t: Trial, size: int) -> None:
     assert t.http().ask("GET", "/v1/kv/k") == bytes(size)
 
 
-@stated.VALUE.case("exceeds|is the most", [RESP])
+@stated.VALUE.case("exceeds|but the limit is", [RESP])
 def a_string_that_grows(t: Trial, size: int) -> None:
     assert t.run([["APPEND", "k", b"v" * piece] for piece in pieces(size, MIB)])[-1] == size
 
 
-@stated.VALUE.case("exceeds|is the most", [RESP])
+@stated.VALUE.case("exceeds|but the limit is", [RESP])
 def a_large_element_of_each_type(t: Trial, size: int) -> None:
     large = b"v" * size
     for write in (["HSET", "k", large, 1], ["RPUSH", "k", large], ["SADD", "k", large], ["ZADD", "k", 1, large]):
@@ -102,15 +102,15 @@ def a_refused_argument_is_discarded(t: Trial, size: int) -> None:
     for piece in pieces(size, MIB):
         t.link.socket.sendall(bytes(piece))
     t.link.socket.sendall(b"\r\n")
-    assert "is the most" in t.link.read() and t.ask("PING") == "PONG"
+    assert "but the limit is" in t.link.read() and t.ask("PING") == "PONG"
 
 
-@stated.TRANSACTION.case("a transaction has at most", short=True)
+@stated.TRANSACTION.case("a transaction can have at most", short=True)
 def a_transaction_of_increments(t: Trial, size: int) -> None:
     assert transact(t, [["INCR", f"n{at % 64}"] for at in range(size)])[-1] == -(-size // 64)
 
 
-@stated.TRANSACTION.case("a transaction has at most", shards=NEVER)
+@stated.TRANSACTION.case("a transaction can have at most", shards=NEVER)
 def a_transaction_of_many_kinds(t: Trial, size: int) -> None:
     kinds = ["SET s# v EX 1000", "RPUSH l #", "HSET h # v", "ZADD z 1 #", "LPOP l", "XADD x * f #", "GET s0", "PING", "SELECT 0", "PUBLISH c #",
              "RENAME z z", "APPEND a v", "VKV.PUT # v"]
@@ -118,18 +118,18 @@ def a_transaction_of_many_kinds(t: Trial, size: int) -> None:
     assert t.ask("HLEN", "h") == len(range(2, size, len(kinds)))
 
 
-@stated.TRANSACTION.case("a transaction has at most")
+@stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_of_reads(t: Trial, size: int) -> None:
     t.prepare([["HSET", "h", "f", "v"]])
     assert transact(t, [["HGETALL", "h"]] * size)[-1] == [b"f", b"v"]
 
 
-@stated.TRANSACTION.case("a transaction has at most")
+@stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_of_scripts(t: Trial, size: int) -> None:
     assert transact(t, [["EVAL", "return redis.call('INCR', 'n')", 0]] * size)[-1] == size
 
 
-@stated.TRANSACTION.case("a transaction has at most")
+@stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
     waiting = [t.resp() for _ in range(size // 32)]
     for link in waiting:
@@ -140,7 +140,7 @@ def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
     assert len({checked(link.read())[1] for link in waiting}) == len(waiting)
 
 
-@stated.TRANSACTION.case("a transaction has at most")
+@stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_in_a_nearly_full_store(t: Trial, size: int) -> None:
     """Only a trial can tell that it fits."""
     if t.nodes.engines[0] == "memory":
@@ -149,14 +149,14 @@ def a_transaction_in_a_nearly_full_store(t: Trial, size: int) -> None:
     assert transact(t, [["SETRANGE", f"k{at % 64}", at, "v"] for at in range(size)])[-1] == size
 
 
-@stated.TRANSACTION_BYTES.case("a transaction has at most")
+@stated.TRANSACTION_BYTES.case("a transaction can have at most")
 def a_transaction_of_large_values(t: Trial, size: int) -> None:
     parts = pieces(size, 8 * MIB)
     transact(t, [["SET", at, b"v" * (part - 4 - 3 * ARGUMENT_BYTES)] for at, part in enumerate(parts)])
     assert t.ask("DBSIZE") == len(parts)
 
 
-@stated.TRANSACTION_BYTES.case("a transaction has at most")
+@stated.TRANSACTION_BYTES.case("a transaction can have at most")
 def a_transaction_of_millions_of_arguments(t: Trial, size: int) -> None:
     def delete(part: int) -> bytes:
         count, rest = divmod(part - 3 - ARGUMENT_BYTES, 1 + ARGUMENT_BYTES)
@@ -165,14 +165,14 @@ def a_transaction_of_millions_of_arguments(t: Trial, size: int) -> None:
     assert t.link.exchange(b"MULTI\r\n" + b"".join(map(delete, parts)) + b"EXEC\r\n", len(parts) + 2)[-1] == [0] * len(parts)
 
 
-@stated.TRANSACTION_BYTES.case("a transaction has at most")
+@stated.TRANSACTION_BYTES.case("a transaction can have at most")
 def a_transaction_with_long_watched_keys(t: Trial, size: int) -> None:
     keys = names(size // 2 // (32 * KIB), 32 * KIB)
     t.link.run([["WATCH", *some] for some in chunks(keys, 64)])
     transact(t, [["SET", "k", b"v" * (size - len(keys) * 32 * KIB - 4 - 3 * ARGUMENT_BYTES)]])
 
 
-@stated.WATCHED.case("watches at most", short=True)
+@stated.WATCHED.case("can watch at most", short=True)
 def many_watched_keys(t: Trial, size: int) -> None:
     if t.protocol == HTTP:
         assert t.run([["SET", "k", "v"]], watch=[{"key": key.decode(), "revision": None} for key in names(size)]) == ["OK"]
@@ -181,7 +181,7 @@ def many_watched_keys(t: Trial, size: int) -> None:
         transact(t, [["SET", "k", "v"]])
 
 
-@stated.WATCHED.case("watches at most", [RESP])
+@stated.WATCHED.case("can watch at most", [RESP])
 def keys_that_are_watched_in_many_commands(t: Trial, size: int) -> None:
     t.link.run([["WATCH", *some] for some in chunks(names(size), 32)])
     transact(t, [["SET", "k", "v"]])

@@ -9,7 +9,7 @@ from .trial import Trial, chunks, names, pieces, until
 from .wire import DEADLINE_SECONDS, Call, Grpc, fields, message, readable
 
 TOO_MANY = "too many operations|at most 128|nested"
-TOO_LARGE = "too large|larger than|exceeds|more than|at most|is the most"
+TOO_LARGE = "too large|larger than|exceeds|more than|at most|but the limit is"
 LEASES = itertools.count(1)
 # What a key of a lease counts besides its name and its value.
 LEASE_KEY_BYTES = 512

@@ -183,7 +183,7 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
     cluster.kill(&[1]);
     until("the advice can be followed without n2", 2 * LONG, || {
         let advice = alarm(&cluster, 0, "memory-full")?["advice"].to_string();
-        must("advice", advice.contains("no answer from n2"), advice)
+        must("advice", advice.contains("no response from n2"), advice)
     });
 }
 
@@ -200,7 +200,7 @@ fn a_script_an_import_and_the_lack_of_a_leader_show_until_they_end() {
     has_ended(&cluster, "script-busy");
 
     cluster.tell(0, &["VKV.IMPORT", "BEGIN", "9"]);
-    shows(&cluster, "importing", "an import from etcd has not ended", || ());
+    shows(&cluster, "importing", "an import from etcd has not finished", || ());
     cluster.tell(0, &["VKV.IMPORT", "ABORT"]);
     has_ended(&cluster, "importing");
 
@@ -223,7 +223,7 @@ fn backups_that_are_not_safe_show_also_on_a_member_without_a_schedule() {
     cluster.add_with_flags(JoinMode::Bootstrap, &flags);
     cluster.add(JoinMode::Join);
     cluster.wait_for_voters(2);
-    shows(&cluster, "backup-on-data-volume", "on n1 they are on the volume of the data", || ());
+    shows(&cluster, "backup-on-data-volume", "on n1, backups are on the data volume", || ());
 
     cluster.recipe_mut(0).set(&["--backup-to", place.to_str().unwrap()]);
     cluster.restart_after_kill(0);
@@ -238,7 +238,7 @@ fn backups_that_are_not_safe_show_also_on_a_member_without_a_schedule() {
     shows(&cluster, "backup-failed", "No such file", || ());
     let info: String = command(&["INFO"]).query(&mut connect(cluster.addr(0)).unwrap()).unwrap();
     assert!(info.contains("rdb_last_bgsave_status:err"), "{info}");
-    shows(&cluster, "backup-overdue", "no good one for two intervals", || ());
+    shows(&cluster, "backup-overdue", "succeeded for two backup intervals", || ());
     fs::rename(&away, &place).unwrap();
     has_ended(&cluster, "backup-failed");
     has_ended(&cluster, "backup-overdue");

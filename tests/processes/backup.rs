@@ -240,7 +240,7 @@ fn what_is_broken_or_foreign_is_refused_before_anything_is_touched() {
     fs::write(&bad, &said.out[..len - 7]).unwrap();
     assert!(refused(&restore).contains("ends early"));
     fs::write(&bad, b"REDIS0011 and so on").unwrap();
-    assert!(refused(&restore).contains("no backup of Quorate"));
+    assert!(refused(&restore).contains("not a Quorate backup"));
     assert_eq!(
         quorate(&["backup", "restore", &file, "--data-dir", &data, "--id", "n 1"]).code,
         Some(2)

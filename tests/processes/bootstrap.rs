@@ -51,15 +51,15 @@ fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way
     let [first, second, late] = order;
     cluster.restart(first);
     cluster.restart(second);
-    cluster.wait_for_log(first, "2 of 3 nodes are there");
+    cluster.wait_for_log(first, "2 of 3 nodes found");
     let status = crate::quorate::run(&["status", "--addr", cluster.addr(first)]);
-    assert!(status.out.contains("is waiting: 2 of 3 nodes are there"), "{status:?}");
+    assert!(status.out.contains("is waiting: 2 of 3 nodes found"), "{status:?}");
     let doctor = crate::quorate::run(&["doctor", "--addr", cluster.addr(first)]);
-    assert!(doctor.out.contains("2 of 3 nodes are there"), "{doctor:?}");
+    assert!(doctor.out.contains("2 of 3 nodes found"), "{doctor:?}");
     assert!(!doctor.out.contains("voters") && !doctor.out.contains("cluster format"), "{doctor:?}");
     // Killed while it waits; and again as soon as the last one is there, at whatever point that is.
     cluster.restart_after_kill(second);
-    cluster.wait_for_log(second, "2 of 3 nodes are there");
+    cluster.wait_for_log(second, "2 of 3 nodes found");
     assert_eq!(
         ids(&cluster),
         BTreeSet::from([String::new()]),
@@ -134,7 +134,7 @@ fn a_node_too_many_is_named_and_a_later_one_joins() {
         let found: BTreeSet<_> = ids(&cluster).into_iter().filter(|id| !id.is_empty()).collect();
         assert!(found.len() <= 1, "{found:?}");
         let told =
-            |node| cluster.log_text(node).contains("agreed to bootstrap a cluster with other");
+            |node| cluster.log_text(node).contains("agreed to bootstrap a cluster, but the set");
         if !found.is_empty() || (0..3).any(told) { Ok(()) } else { Err(format!("{found:?}")) }
     });
 }
@@ -146,7 +146,7 @@ fn nodes_with_different_expectations_wait_and_say_so() {
     for node in 0..3 {
         cluster.restart(node);
     }
-    cluster.wait_for_log(0, "n3 expects 2 nodes, this node 3");
+    cluster.wait_for_log(0, "n3 expects 2 nodes, but this node expects 3");
     assert_eq!(ids(&cluster), BTreeSet::from([String::new()]));
     cluster.kill(&[2]);
     cluster.recipe_mut(2).flags[1] = "3".to_owned();

@@ -57,7 +57,7 @@ fn shards_change_only_after_the_operator_has_agreed() {
 
     let preview = json(&at("shard split --key foo --dry-run"));
     assert_contains(&preview["consequences"].to_string(), &["12182"]);
-    assert_contains(&refused(&at("shard split --slots 0,16383 --dry-run")), &["of one shard"]);
+    assert_contains(&refused(&at("shard split --slots 0,16383 --dry-run")), &["to one shard"]);
     assert_contains(&refused(&at("shard adopt --dry-run")), &["no split"]);
     assert_contains(&done(&at("shard balance --dry-run")), &["first balance can't be undone"]);
     for line in ["shard split --key foo", "shard balance"] {

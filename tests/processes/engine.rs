@@ -137,7 +137,7 @@ fn a_directory_made_with_the_other_engine_is_refused_and_left_alone() {
         asked.clone_into(&mut other.flags[at + 1]);
         let text = refused(other, "other");
         let told = format!(
-            "was made with the {made_with} engine and can't be opened with the {asked} engine"
+            "was created with the {made_with} engine and can't be opened with the {asked} engine"
         );
         assert!(text.contains(&told), "{text}");
         cluster.restart(node);

@@ -180,7 +180,7 @@ fn a_stalled_export_ends_before_a_cache_would_refuse_writes_and_no_import_begins
     (0..150).for_each(write);
     let _stalled = asked(cluster.addr(0), &["REPLCONF capa eof rdb-only 1", "SYNC"]);
     (150..450).for_each(write);
-    cluster.wait_for_log(0, "overwritten meanwhile exceed the memory limit");
+    cluster.wait_for_log(0, "overwritten during the transfer exceed the memory limit");
 
     cluster.tell(0, &["FLUSHALL"]);
     let empty = file(&cluster, "empty.rdb");
@@ -211,14 +211,14 @@ fn a_replica_gets_no_file_and_readers_that_stall_are_limited() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let (_, reply) = asked(addr, &["REPLCONF capa eof capa psync2", "SYNC"]);
-    assert!(reply.starts_with("-ERR Quorate has no replicas"), "{reply}");
+    assert!(reply.starts_with("-ERR Quorate does not support Redis replication"), "{reply}");
 
     // More than the buffers of a socket take.
     (0..40).for_each(|n| cluster.tell(0, &["SETRANGE", &n.to_string(), "1000000", "x"]));
     let sync = || asked(addr, &["REPLCONF capa eof rdb-only 1", "SYNC"]);
     let stalled: Vec<_> = (0..4).map(|_| sync()).collect();
     assert!(stalled.iter().all(|(_, reply)| reply.starts_with("$EOF:")));
-    assert!(sync().1.contains("is sending 4 RDB files already"));
+    assert!(sync().1.contains("is already sending 4 RDB files"));
     drop(stalled);
     until("another file to be sent", LONG, || match sync() {
         (_, reply) if reply.starts_with("$EOF:") => Ok(()),

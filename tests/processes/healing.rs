@@ -73,7 +73,7 @@ fn an_operator_sets_sees_changes_and_removes_the_policy() {
     cluster.wait_for_log(spare, "listening on");
     let said = done(&["member", "add", cluster.addr(spare), "--addr", &addr]);
     assert!(said.contains("is a spare"), "{said}");
-    assert!(refused(&member(&["promote", "n4"])).contains("the policy has no vote for it"));
+    assert!(refused(&member(&["promote", "n4"])).contains("does not allow it to become a voter"));
     cluster.wait_for_log(1, "n4 is in a now");
     for said in [done(&member(&["list"])), done(&["status", "--addr", &addr])] {
         assert!(said.contains("ZONE") && said.contains("a     spare"), "{said}");

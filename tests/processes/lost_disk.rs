@@ -134,7 +134,7 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
     cluster.wait_for_log(other, &format!("quorate member replace n3 {elsewhere}"));
     let replace = ["member", "replace", "n3", &elsewhere, "--addr", &first];
     assert!(refused(&replace).contains("member n3 is still running"));
-    assert!(refused(&["member", "replace", "n3", "--addr", &first]).contains("its own place"));
+    assert!(refused(&["member", "replace", "n3", "--addr", &first]).contains("replace itself"));
     assert_eq!(cluster.status(2).unwrap().number("/node"), 3);
 
     // At another address it needs the command, also when the member has stopped.
@@ -162,7 +162,7 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
     });
     cluster.restart(2);
     until("it says who answers", LONG, || match cluster.try_once(0, &["GET", "k"]).0 {
-        Outcome::NotApplied(why) if why.contains("another node answers at n3's address") => Ok(()),
+        Outcome::NotApplied(why) if why.contains("a different node is listening at n3's address") => Ok(()),
         other => Err(format!("{other:?}")),
     });
     assert_eq!(cluster.status(2).unwrap().text("/role"), "waiting");

@@ -316,13 +316,13 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
     let doctor = || crate::quorate::run(&["doctor", "--addr", cluster.addr(0)]);
     until("the doctor finds it", LONG, || {
         let found = doctor();
-        let told = found.out.contains("has not got to the disk") && found.code == Some(1);
+        let told = found.out.contains("unable to flush its data") && found.code == Some(1);
         told.then_some(()).ok_or_else(|| format!("{found:?}"))
     });
     let ready = http::get(cluster.addr(0), "/readyz?verbose").unwrap().text();
     assert!(ready.contains("reads only: for"), "{ready}");
     cluster.wait_for_log(0, "the engine takes no writes");
-    crate::alarms::shows(&cluster, "disk-stalled", "the disk of n1 does not complete", || ());
+    crate::alarms::shows(&cluster, "disk-stalled", "disk writes are stalled on n1", || ());
     assert_eq!(cluster.ask::<usize>(0, &["STRLEN", "key0"]), value.len());
     drop(strace);
     until("it takes writes", 2 * LONG, || match cluster.try_once(0, &["SET", "key", "v"]).0 {
@@ -331,7 +331,7 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
     });
     until("all is well", LONG, || {
         let found = doctor();
-        let told = found.out.contains("has not got to the disk");
+        let told = found.out.contains("unable to flush its data");
         (!told).then_some(()).ok_or_else(|| format!("{found:?}"))
     });
     crate::alarms::has_ended(&cluster, "disk-stalled");

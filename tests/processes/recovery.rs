@@ -158,7 +158,7 @@ fn a_survivor_becomes_a_cluster(flags: &[&str]) {
 fn the_others_come_back_empty(cluster: &mut Cluster, new: &str) {
     let addr = cluster.addr(0).to_owned();
     cluster.restart(1);
-    cluster.wait_for_log(1, "one of them has the wrong address");
+    cluster.wait_for_log(1, "one of them is configured with the wrong address");
     assert_ne!(cluster.status(1).unwrap().text("/cluster"), new);
     cluster.kill(&[1]);
     for node in [1, 2] {

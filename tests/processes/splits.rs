@@ -81,7 +81,7 @@ fn nodes_that_have_bootstrapped_alone_and_then_expect_each_other_serve_nobody_un
     for node in 0..3 {
         assert_eq!(names_the_cluster_of(&cluster, node, (node + 1) % 3), Some(1));
     }
-    crate::alarms::shows(&cluster, "not-serving", "no client is served by", || ());
+    crate::alarms::shows(&cluster, "not-serving", "clients are not being served by", || ());
     start_empty(&mut cluster, &[1, 2]);
     cluster.wait_for_voters(3);
     crate::alarms::has_ended(&cluster, "not-serving");

@@ -318,7 +318,7 @@ def three_empty_pods(release: Release) -> None:
     release.until("they run", lambda: all(pod.is_started for pod in kubelet.pods.values()))
     # A new process says whom it finds, now that the two others are there.
     kubelet.kill(POD[0])
-    release.until_logged(POD[0], "1 of 3 nodes are there")
+    release.until_logged(POD[0], "1 of 3 nodes found")
     release.expect_no_service()
     kubelet.held = set()
     release.expect_whole(5)

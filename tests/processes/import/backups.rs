@@ -152,7 +152,7 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
         (&[&plain, "--merge", "--missing"], 2, "one of these flags is required"),
         (&[&plain, "--merge", "--follow"], 2, "--follow cannot be used"),
         (&["redis://127.0.0.1:1", "--missing"], 2, "SOURCE is not a backup"),
-        (&[&cut, "--merge"], 1, "cut: the backup is not whole"),
+        (&[&cut, "--merge"], 1, "cut: the backup is incomplete"),
         (&[&place, "--merge"], 1, ".qbk: the file is encrypted with the key"),
         (&[&plain, "--merge", with_key[0], &key], 1, "plain: the file is not encrypted"),
         (&[&plain, "--merge", "--spool-dir", "no/such"], 1, "use --spool-dir"),

@@ -70,10 +70,10 @@ fn check_bad_backups(path: &Path, good: &[u8], later: &[u8]) {
     let mut flipped = two.to_vec();
     flipped[two.len() / 2] ^= 1;
     for (bad, words) in [
-        (&[start, root, one, two, three][..], "shard 4: it ends early"),
+        (&[start, root, one, two, three][..], "shard 4: the file ends early"),
         (&[start, root, one, &flipped, three, four], "shard 2: block"),
-        (&[start, root, two, one, three, four], "shard 1: its part is of another"),
-        (&[start, root, one, two, later[4], four], "shard 3: its part is of another"),
+        (&[start, root, two, one, three, four], "shard 1: its section of the file belongs"),
+        (&[start, root, one, two, later[4], four], "shard 3: its section of the file belongs"),
         (&[root], "shard map lists 4 shards"),
         (&[two], "only shard 2"),
     ] {

@@ -172,7 +172,7 @@ fn a_script_in_one_shard_holds_up_no_other_counts_subscribers_and_can_be_killed(
         cluster.tell(1, &["SET", "a", "1"]);
         round += 1;
         let change = ["ACL", "SETUSER", "app", "on", "nopass", "~d", "+@all", &format!("~{round}")];
-        refuses(&change, "shard 3 does not have it")
+        refuses(&change, "shard 3 has not applied it")
     });
     drop(ending);
     until("the script is killed, and its shard knows the user", LONG, || {

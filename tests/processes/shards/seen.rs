@@ -71,7 +71,7 @@ fn sums_and_the_troubles_of_one_shard_are_seen_on_every_machine() {
     ];
     sees(&metrics, || page(&addr, "/metrics"));
     sees(&[r#"["SET","{c}2","v"]"#], || page(&addr, "/v1/log?shard=2"));
-    assert!(page(&addr, "/v1/log?shard=5").contains("this node has no shard 5"));
+    assert!(page(&addr, "/v1/log?shard=5").contains("this node has no replica of shard 5"));
     events_until(&addr, r#""shards":["#);
 
     a_busy_script_is_an_alarm_of_its_shard(&cluster);

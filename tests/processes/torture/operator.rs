@@ -25,7 +25,7 @@ const REFUSALS: u32 = 8;
 /// What a member says of a name that it does not know.
 const NO_MEMBER: &str = "no member has the name";
 /// What it says when there is no vote that a newcomer could take over.
-const NO_VOTE: &str = "is no voter, so it can't be replaced";
+const NO_VOTE: &str = "is not a voter, so it can't be replaced";
 
 /// What is to be done; nodes by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -356,14 +356,14 @@ mod tests {
 
     #[test]
     fn of_a_node_that_waits_it_says_for_what_and_judges_no_cluster() {
-        let waits_for = "2 of 3 nodes are there: n1, n4".to_owned();
+        let waits_for = "2 of 3 nodes found: n1, n4".to_owned();
         let report = Report { id: "n4".to_owned(), waits_for, ..Report::default() };
         let findings = cluster(&report, &[]);
         let [only] = findings.as_slice() else { panic!("{findings:?}") };
         assert_eq!(only.state, State::Wrong);
         assert_eq!(
             only.found,
-            "n4 is in no cluster yet, and is waiting: 2 of 3 nodes are there: n1, n4"
+            "n4 is in no cluster yet, and is waiting: 2 of 3 nodes found: n1, n4"
         );
     }
 

@@ -335,11 +335,11 @@ mod tests {
         let waiting = Report {
             id: "n4".to_owned(),
             role: "waiting".to_owned(),
-            waits_for: "2 of 3 nodes are there: n1, n4".to_owned(),
+            waits_for: "2 of 3 nodes found: n1, n4".to_owned(),
             ..Report::default()
         };
         let view = View::of(waiting);
-        assert_eq!(view.lines(), ["n4 is waiting: 2 of 3 nodes are there: n1, n4"]);
+        assert_eq!(view.lines(), ["n4 is waiting: 2 of 3 nodes found: n1, n4"]);
         let trouble = view.trouble().unwrap();
         assert!(trouble.contains("in no cluster yet") && trouble.contains("2 of 3"), "{trouble}");
     }

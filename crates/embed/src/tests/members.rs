@@ -58,7 +58,7 @@ fn a_call_about_a_member_returns_when_it_is_so() {
         assert_eq!(voters(&store).await, ["n1", "n2", "n3"]);
         store.demote_member("n3").await.unwrap();
         assert_eq!(voters(&store).await, ["n1", "n2"]);
-        assert_rejected(store.add_member("n4", "n3").await, "is called \"n3\"");
+        assert_rejected(store.add_member("n4", "n3").await, "has the id \"n3\"");
         assert_rejected(store.add_member("n4", "nowhere").await, "can't be reached");
         assert_rejected(store.promote_member("n9").await, "no member");
     });
@@ -110,8 +110,8 @@ fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_s
         let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         for store in [n1.store(), n3.store()] {
-            assert_rejected(store.replace_member("n3", "n2", "n2").await, "is a voter already");
-            assert_rejected(store.replace_member("n2", "n2", "n2").await, "its own place");
+            assert_rejected(store.replace_member("n3", "n2", "n2").await, "is already a voter");
+            assert_rejected(store.replace_member("n2", "n2", "n2").await, "replace itself");
             assert_rejected(store.add_learner("n2", "n2").await, "quorate member demote n2");
             // It is already a member, so this succeeds.
             store.add_member("n2", "n2").await.unwrap();

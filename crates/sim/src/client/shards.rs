@@ -125,7 +125,7 @@ impl Client {
         self.change(&["ACL", "SETUSER", user, "on", ">pw", "~*", "+incr"]).await?;
         let mut own = self.connect().await?;
         self.ask(&mut own, &["AUTH", user, "pw"]).await.filter(is_ok)?;
-        let is_refused = |reply: &Frame| says(reply, "rights") || says(reply, "NOPERM");
+        let is_refused = |reply: &Frame| says(reply, "permissions") || says(reply, "NOPERM");
         self.try_everywhere(&mut own, ("a new user", &["INCR"]), is_refused).await?;
         self.change(&["ACL", "DELUSER", user]).await.filter(|count| *count == Frame::Int(1))?;
         let is_done = |reply: &Frame| matches!(reply, Frame::Int(_));

@@ -202,7 +202,7 @@ fn every_node_says_that_snapshots_break_off_but_not_after_the_first() {
         sim.stop(2, Kill::Process);
         sim.start(2);
     }
-    sim.until("all say why", |sim| sim.statuses().len() == 2 && all_say(sim, "broken off again"));
+    sim.until("all say why", |sim| sim.statuses().len() == 2 && all_say(sim, "interrupted again"));
     recovers(&mut sim);
 }
 

@@ -299,7 +299,7 @@ fn a_busy_slot_gets_a_shard_of_its_own() {
     load.check(sim);
     assert_eq!(order(sim, &format!("SPLIT {busy}")), ok());
     is_refused(sim, "SPLIT 8191-8192", "slot 8191 is in shard 1 and slot 8192 in shard 2");
-    is_refused(sim, "GROW 2", "never merged");
+    is_refused(sim, "GROW 2", "can't be merged");
     is_refused(sim, "GROW 65", "only 64 shards are possible");
     is_refused(sim, "CANCEL", "no split");
     assert_eq!(layout(sim).map.count(), 3);
@@ -337,7 +337,7 @@ fn the_first_split_is_refused_while_anything_speaks_against_it() {
     is_refused(sim, "SPLIT 1", "no shards");
     join(sim, 4);
     sim.until("it has joined", |sim| members(sim).iter().filter(|it| it.voter).count() == 4);
-    is_refused(sim, "GROW 2 FORCE", "n4 runs inside of a program");
+    is_refused(sim, "GROW 2 FORCE", "n4 is an embedded node");
     sim.stop(4, Kill::Power);
     watch_for(sim, 3);
     is_refused(sim, "GROW 2 FORCE", "n4 can't be reached");
@@ -452,7 +452,7 @@ fn no_split_is_ordered_during_an_import() {
     let sim = &mut three(1, 1, |_, _| ());
     Line::after(sim, 2, &["IMPORT STEP 0 1 start"]);
     for words in ["GROW 2", "SPLIT 1"] {
-        is_refused(sim, words, "an import has not ended");
+        is_refused(sim, words, "an import has not finished");
     }
     Line::after(sim, 2, &["IMPORT END"]);
     assert_eq!(order(sim, "GROW 2"), ok());
@@ -464,7 +464,7 @@ fn a_shard_without_room_for_a_copy_is_halved_by_size_onto_new_machines() {
     is_refused(
         sim,
         "GROW 2",
-        "n3 has too little memory. Make room, or run `quorate shard balance`",
+        "n3 has too little memory. Free up space, or run `quorate shard balance`",
     );
     assert_eq!(order(sim, "BALANCE"), Frame::Array(Vec::new()));
     (4..=6).for_each(|number| join(sim, number));

@@ -149,7 +149,7 @@ fn four_shards_go_from_three_machines_to_six_and_back() {
         assert_eq!(BTreeSet::from_iter(zones).len(), 3, "{names:?}");
     }
     assert_eq!(balance(&mut sim, "BALANCE"), 0);
-    assert!(matches!(order(&mut sim, "POLICY"), Frame::Error(why) if why.contains("spread")));
+    assert!(matches!(order(&mut sim, "POLICY"), Frame::Error(why) if why.contains("balanced")));
     for number in 1..=6 {
         assert!(info(&mut sim, number, "keyspace").contains("db0:keys=4,"), "n{number}");
         let shards = info(&mut sim, number, "shards");
