@@ -81,7 +81,7 @@ def differences(limits: Sequence[Limit], read: Read) -> list[str]:
 
 def overlooked(limits: Sequence[Limit], read: Read) -> Iterator[str]:
     """Tests this check: the changes that it fails to notice."""
-    page, databases = "docs/reference/limits.md", "| databases | 16 |"
+    page, databases = "docs/reference/limits.md", "| databases | 16 | |"
     changes = [(page, databases, f"{databases}\n| tables | 3 |"), (page, databases, "| databases | 17 |"),
                (page, databases, "| databases | 16, and 16 in a script |"), (page, databases + "\n", ""),
                (CONSTANTS, "DATABASES: u8 = 16;", "DATABASES: u8 = 17;"), (CONSTANTS, "\npub const ", "\npub const NEW_MAX: u8 = 1;\npub const ")]

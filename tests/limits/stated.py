@@ -32,96 +32,97 @@ def command(words: str) -> Place:
 
 # Requests and replies
 
-KEY = limit("key", "64 KiB", ALL, "KEY_BYTES_MAX", row("a key"), http("a key"))
-VALUE = limit("value", "32 MiB", [RESP, HTTP, GRPC], "VALUE_BYTES_MAX", row("a value, and any argument"), http("a value"))
-VALUE_IN_BASE64 = limit("value-in-base64", "30 MiB", [JSON], "", row("a value, and any argument"))
-REQUEST = limit("request", "40 MiB", ALL, "COMMAND_BYTES_MAX", row("a command as it is sent"), http("a JSON body"))
-ARGUMENTS = limit("arguments", "1,048,576", ONLY_RESP, "ARGS_MAX", row("arguments of a command"))
+KEY = limit("key", "64 KiB", ALL, "KEY_BYTES_MAX", row("key size"), http("a key"))
+VALUE = limit("value", "32 MiB", [RESP, HTTP, GRPC], "VALUE_BYTES_MAX", row("size of a value or any other argument"), http("a value"))
+VALUE_IN_BASE64 = limit("value-in-base64", "30 MiB", [JSON], "", row("size of a value or any other argument"))
+REQUEST = limit("request", "40 MiB", ALL, "COMMAND_BYTES_MAX", row("encoded size of a command"), http("a JSON body"))
+ARGUMENTS = limit("arguments", "1,048,576", ONLY_RESP, "ARGS_MAX", row("arguments per command"))
 SEARCHES = limit("searches", "1,024", COMMANDS, "",
                  row("arguments of `INFO`, `LATENCY`, `CONFIG GET`, `CLIENT LIST`, `COMMAND INFO`, `DOCS` and `GETKEYSANDFLAGS`"))
 INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
 DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
-TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("a transaction: all arguments and watched keys", "8"))
-TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands in a transaction; watched keys of a connection"))
-WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands in a transaction; watched keys of a connection"))
+TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("total size of a transaction's arguments and watched keys", "8"))
+TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands per transaction, and watched keys per connection"))
+WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands per transaction, and watched keys per connection"))
 DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
-REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("one reply"),
+REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("size of one reply"),
               http("a JSON response"))
 DELIVERED = limit("stream-fields", "2,097,152", COMMANDS, "", row("fields and values that one `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` returns"))
-IDEMPOTENCY_KEY = limit("idempotency-key", "255", ONLY_HTTP, "IDEMPOTENCY_KEY_BYTES_MAX", row("an idempotency key"))
+IDEMPOTENCY_KEY = limit("idempotency-key", "255", ONLY_HTTP, "IDEMPOTENCY_KEY_BYTES_MAX", row("size of an idempotency key"))
 IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_BYTES_MAX")
 
 # Scripts, functions and users
 
 SCRIPT = limit("script", "48 MiB", COMMANDS, "ENTRY_BYTES_MAX", command("The writes and the reply of one script"),
-               row("writes, messages and reply of a script; on a follower, of up to 32 that it gets at the same time"))
+               row("total size of a script's writes, published messages and reply"))
 SCRIPT_WRITES = limit("script-writes", "1,048,576", ONLY_RESP, "ENTRY_COMMANDS_MAX")
 NESTING = limit("nesting", "32", COMMANDS, "NESTING_MAX")
-LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX", row("all libraries of functions"), command("All libraries together"))
+LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX",
+                  row("total size of all function libraries"), command("All libraries together"))
 FUNCTION_NAME = limit("function-name", "1,024", COMMANDS, "FUNCTION_NAME_BYTES_MAX", command("All libraries together"))
 USERS = limit("users", "10,000", ONLY_RESP, "USERS_MAX", row("users"))
 USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX", row("users"))
-ROLES = limit("roles", "4 MiB", ONLY_GRPC, "ROLES_BYTES_MAX", row("all roles of etcd's API", "64"))
+ROLES = limit("roles", "4 MiB", ONLY_GRPC, "ROLES_BYTES_MAX", row("total size of all etcd roles", "64"))
 USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX", row("users"))
 
 # Versioned keys
 
-TXN_ROW, CALLS_ROW = "a transaction on versioned keys", "calls of etcd's clients at a time"
+TXN_ROW, CALLS_ROW = "transaction on versioned keys", "concurrent etcd calls per connection"
 TXN_CONDITIONS = limit("txn-conditions", "128", ALL, "", row(TXN_ROW))
 TXN_OPERATIONS = limit("txn-operations", "128", ALL, "TXN_OPS_MAX", row(TXN_ROW))
 TXN_TOTAL = limit("txn-total", "2,048", ALL, "TXN_OPS_TOTAL_MAX", row(TXN_ROW))
 TXN_DEPTH = limit("txn-depth", "12", ALL, "TXN_DEPTH_MAX", row(TXN_ROW))
-LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("the TTL of a lease"))
-SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("the TTL of a lease", "2"))
-LEASE_KEYS = limit("lease-keys", "64 MiB", ALL, "LEASE_END_BYTES_MAX", row("the keys of a lease that go in one revision", "512"))
+LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("lease TTL"))
+SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("lease TTL", "2"))
+LEASE_KEYS = limit("lease-keys", "64 MiB", ALL, "LEASE_END_BYTES_MAX", row("size of a lease's keys and values that one revision can delete", "512"))
 WATCHERS = limit("watchers", "65,536", ONLY_GRPC, "WATCHERS_MAX", row("watchers of versioned keys"))
 WATCHED_RANGES = limit("watched-ranges", "64 MiB", [HTTP, *ETCD], "WATCHER_BYTES_MAX", row("watchers of versioned keys"))
 SMALL_REQUEST = limit("etcd-small-request", "256 KiB", ETCD, "ETCD_SMALL_REQUEST_BYTES_MAX")
 CONNECTION_CALLS = limit("etcd-connection-calls", "4096", ONLY_GRPC, "ETCD_CONNECTION_CALLS_MAX", row(CALLS_ROW))
-CALLS = limit("etcd-calls", "65,536", ONLY_GRPC, "ETCD_CALLS_MAX", row(CALLS_ROW))
-UNREAD_EVENTS = limit("etcd-unread-events", "256 MiB", ONLY_GRPC, "", row(CALLS_ROW))
-CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row(CALLS_ROW))
+CALLS = limit("etcd-calls", "65,536", ONLY_GRPC, "ETCD_CALLS_MAX", row("concurrent etcd calls per node"))
+UNREAD_EVENTS = limit("etcd-unread-events", "256 MiB", ONLY_GRPC, "", row("unread etcd watch events"))
+CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row("unread etcd watch events"))
 
 # What all clients of a node share
 
-PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("unanswered commands of a connection"))
-UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies of a connection", "1 MiB"))
-UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies of all connections"), row(CALLS_ROW),
+PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("commands awaiting a reply, per connection"))
+UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies per connection", "1 MiB"))
+UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies per node"), row("unread etcd responses per node"),
                http("unread responses, all connections"))
-UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies of all connections"))
+UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies per node"))
 UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
-WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("answers of at least 4 KiB that wait behind those"),
+WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("results of at least 4 KiB that are queued behind unread replies"),
                         elsewhere=("crates/replica/src/session/tests.rs::answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own",
                                    "a client can't choose how far the node reads ahead of it"))
-UNFINISHED = limit("unfinished", "256 MiB", [RESP, HTTP, GRPC], "PENDING_BYTES_MAX", row(CALLS_ROW),
+UNFINISHED = limit("unfinished", "256 MiB", [RESP, HTTP, GRPC], "PENDING_BYTES_MAX", row("concurrent etcd calls per node"),
                    http("bodies of unfinished requests, all connections"))
-QUEUED = limit("queued", "256 MiB", ONLY_RESP, "", row("commands that are queued on a node"))
-QUEUED_WRITES = limit("queued-writes-of-a-small-node", "80 MiB", ONLY_RESP, "", row("commands that are queued on a node"))
-CONNECTIONS = limit("connections", "10,000", ONLY_RESP, "CONNECTIONS_MAX", row("connections of Redis clients"))
-OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("connections of all kinds"), http("connections"))
+QUEUED = limit("queued", "256 MiB", ONLY_RESP, "", row("queued commands per node"))
+QUEUED_WRITES = limit("queued-writes-of-a-small-node", "80 MiB", ONLY_RESP, "", row("queued commands per node"))
+CONNECTIONS = limit("connections", "10,000", ONLY_RESP, "CONNECTIONS_MAX", row("Redis connections per node"))
+OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("connections of all protocols per node"), http("connections"))
 
 # Clients that wait, cache or subscribe
 
-BLOCKING_ROW, TRACKED_ROW = "blocking commands (`BLPOP`)", "keys that a node tracks for caches"
+BLOCKING_ROW, TRACKED_ROW = "memory for blocked commands such as `BLPOP`", "keys tracked for client-side caching"
 BLOCKED = limit("blocked", "64 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
 BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "16,000"))
-BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("bytes that a client sends after a blocking command"),
+BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("data that a blocked client sends after its blocking command"),
                        command("A command stops waiting"))
 TRACKED_KEYS = limit("tracked-keys", "1,000,000", ONLY_RESP, "", row(TRACKED_ROW))
 TRACKED_BYTES = limit("tracked-bytes", "64 MiB", ONLY_RESP, "", row(TRACKED_ROW, "144"))
 TRACKED_READ = limit("tracked-read", "8192", ONLY_RESP, "", row(TRACKED_ROW))
-PREFIXES = limit("prefixes", "1024", ONLY_RESP, "", row("prefixes of `BCAST`"))
-PREFIX_BYTES = limit("prefix-bytes", "16 MiB", ONLY_RESP, "", row("prefixes of `BCAST`", "256"))
-INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "4 MiB", ONLY_RESP, "", row("invalidations that wait"))
-INVALIDATIONS = limit("invalidations", "64 MiB", ONLY_RESP, "", row("invalidations that wait"))
-CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("a channel's name, a pattern of channels"))
+PREFIXES = limit("prefixes", "1024", ONLY_RESP, "", row("`CLIENT TRACKING` prefixes in `BCAST` mode"))
+PREFIX_BYTES = limit("prefix-bytes", "16 MiB", ONLY_RESP, "", row("`CLIENT TRACKING` prefixes in `BCAST` mode", "256"))
+INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "4 MiB", ONLY_RESP, "", row("queued invalidation messages"))
+INVALIDATIONS = limit("invalidations", "64 MiB", ONLY_RESP, "", row("queued invalidation messages"))
+CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("size of a channel name or channel pattern"))
 SUBSCRIPTIONS = limit("subscriptions", "262,144", ONLY_RESP, "SUBSCRIPTIONS_MAX", row("subscriptions"))
 SUBSCRIPTION_BYTES = limit("subscription-bytes", "64 MiB", ONLY_RESP, "SUBSCRIPTION_BYTES_MAX", row("subscriptions", "256"))
-UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("messages that wait to be delivered", "64 MiB"),
+UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
                     elsewhere=("crates/node/src/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
-MESSAGES_OF_ONE = limit("messages-of-one", "32 MiB", ONLY_RESP, "SUBSCRIBER_BYTES_MAX", row("messages that wait for a subscriber"))
-MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("messages that wait for all subscribers of a node"))
+MESSAGES_OF_ONE = limit("messages-of-one", "32 MiB", ONLY_RESP, "SUBSCRIBER_BYTES_MAX", row("unread pub/sub messages per subscriber"))
+MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("unread pub/sub messages per node"))
 
 # HTTP
 
@@ -143,8 +144,8 @@ IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time betwee
 
 # Clients that have not logged in
 
-SILENT_ROW = "silent, or in its TLS handshake"
-STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", stranger(SILENT_ROW), stranger("Redis"), stranger("etcd's", "30"))
+SILENT_ROW = "Has sent nothing, or is in the TLS handshake"
+STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", stranger(SILENT_ROW), stranger("Redis"), stranger("etcd", "30"))
 SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", stranger(SILENT_ROW),
                           elsewhere=("crates/embed/src/places.rs::a_connection_that_stays_silent_loses_its_place_when_it_is_needed",
                                      "on a loaded machine, filling a node takes longer than that"))
@@ -152,32 +153,32 @@ HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", stranger(SILENT_ROW))
 STRANGERS = limit("strangers", "2,500", ONLY_RESP)
 STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", stranger("Redis"))
 STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", stranger("Redis"))
-STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", stranger("etcd's"))
-STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", stranger("etcd's"))
+STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", stranger("etcd"))
+STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", stranger("etcd"))
 
 # With shards
 
-ROUTER_TESTS, ROUTED_ROW = "crates/shards/src/router/tests.rs", "with shards: commands that wait for their shard"
+ROUTER_TESTS, ROUTED_ROW = "crates/shards/src/router/tests.rs", "with shards: commands queued for shards"
 ROUTED = limit("routed", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW))
 ROUTED_BEYOND = limit("routed-beside-a-full-shard", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW),
                       elsewhere=(f"{ROUTER_TESTS}::commands_for_a_member_that_stands_still_are_limited_and_other_shards_go_on",
                                  "a client can't stop one shard alone"))
-ROUTED_ANSWERS = limit("routed-answers", "256 MiB", ONLY_RESP, "", row("with shards: large replies on their way from a shard", "1 MiB"),
+ROUTED_ANSWERS = limit("routed-answers", "256 MiB", ONLY_RESP, "", row("with shards: large replies in transit from shards to connections", "1 MiB"),
                        elsewhere=(f"{ROUTER_TESTS}::beyond_the_limit_on_untaken_answers_a_read_is_refused_but_no_write",
                                   "a client can't choose how far the node reads ahead of it"))
 ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
-                        row("with shards: messages of scripts and keyspace events on their way to the root"),
+                        row("with shards: keyspace events and messages from scripts, queued for publication by the root group"),
                         elsewhere=("crates/node/src/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
                                    "a client can't keep the root from taking them"))
 
 # The cluster
 
-VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))
-MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("voters, members"))
-SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards"),
+VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("cluster size"))
+MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("cluster size"))
+SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards per cluster"),
                elsewhere=("crates/shards/src/machine/placement/tests.rs::the_most_shards_fit_on_six_machines_and_no_split_makes_one_more",
                           "it needs six machines"))
-MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("one machine's shards"),
+MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("shards per node"),
                elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
                         "it needs a cluster of its own"))
 NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "This node's name"))

@@ -1,5 +1,5 @@
-//! No panic: a node that can't go on gives the reason and stops (`faults.md`, *A node that can't
-//! be right*). A panic means that it has reached a state which nobody has thought of.
+//! No panic: a node that can't go on gives the reason and stops (`faults.md`, *Fatal
+//! errors*). A panic means that it has reached a state which nobody has thought of.
 
 use super::violation::Violation;
 use crate::world::Ending;
