@@ -88,7 +88,7 @@ impl MemoryCheck {
         // A member that has lost its disk may have had the lowest limit all along.
         let is_rebuilding = self.rebuilds_unknown_member
             && self.configured_limit.is_none()
-            && is_at_least(self.node_limit, self.data_bytes);
+            && self.data_bytes <= self.node_limit / 2;
         is_forming || is_rebuilding || is_at_least(self.node_limit, self.required_limit())
     }
 
@@ -123,15 +123,14 @@ fn is_at_least(limit: u64, required: u64) -> bool {
     limit >= required - required / TOLERANCE_DIVISOR
 }
 
-/// Applies the rule for joining nodes to a member that adopts a cluster-wide update by gossip. The
-/// member must not lower its limit below the limits of all members that have processed the update,
-/// because those members may have overridden the value since, and the data may have outgrown it.
+/// Applies the rule for joining nodes to a member that adopts a cluster-wide update by gossip: its
+/// `limit` must not be below the limits of all members that have processed the update. Those
+/// members may have overridden the value since, and the data may have outgrown it.
 pub(crate) fn check_adoption(driver: &Driver, limit: u64) -> Result<(), String> {
     let Driver { replica, health, .. } = driver;
-    let own = replica.own_memory_limit();
-    let uses_disk_engine = own == u64::MAX;
+    let uses_disk_engine = replica.own_memory_limit() == u64::MAX;
     let is_alone = replica.members().iter().map(|(node, _)| node).eq([replica.node()]);
-    if limit >= own || uses_disk_engine || is_alone {
+    if uses_disk_engine || is_alone {
         return Ok(());
     }
     match health.gossip.smallest_memory_of_others() {
@@ -203,8 +202,8 @@ mod tests {
         let rebuilding = MemoryCheck { rebuilds_unknown_member: true, ..forming };
         for (join, is_allowed) in [
             (forming, true),
-            (MemoryCheck { data_bytes: 800, ..rebuilding }, true),
-            (MemoryCheck { data_bytes: 900, ..rebuilding }, false),
+            (MemoryCheck { data_bytes: 400, ..rebuilding }, true),
+            (MemoryCheck { data_bytes: 401, ..rebuilding }, false),
             (MemoryCheck { data_bytes: 51, ..forming }, false),
             (MemoryCheck { will_vote: false, ..forming }, false),
             (MemoryCheck { configured_limit: Some(6400), ..forming }, false),

@@ -125,6 +125,23 @@ fn a_node_with_memory_for_only_some_shards_joins_a_balanced_cluster_of_disk_node
 }
 
 #[test]
+fn a_returning_member_evicts_nothing_after_the_others_have_overridden_the_value_that_it_missed() {
+    let mut cluster = cache("8mb", &[]);
+    cluster.kill(&[2]);
+    run(&cluster, 0, &["config", "set", "max-memory", "16mb"]);
+    for node in 0..2 {
+        cluster.recipe_mut(node).set(&["--max-memory", "64mb"]);
+        cluster.restart_after_kill(node);
+    }
+    cluster.wait_until_ready();
+    fill(&cluster);
+    cluster.restart(2);
+    cluster.wait_for_log(2, "the other members ignore this node's max-memory");
+    wait_for_values(&cluster, "max-memory", &["64mb", "64mb", "16mb"]);
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), KEYS);
+}
+
+#[test]
 fn a_restored_cluster_uses_its_own_limit() {
     let original = Cluster::of(1);
     done(&original, 0, &["config", "set", "max-memory", "16mb"]);

@@ -300,15 +300,19 @@ impl Keeper {
         let (stored, effect) = if SERVE.flag(name).is_some() {
             let (flags, base, stored) = (flags.clone(), base.clone(), stored.clone());
             let name = name.clone();
-            let needs_location = origin == Origin::Client && !self.running.node.cluster_has_backup_location();
-            let work = move || with_flag((&name, text.as_deref()), needs_location, flags, &base, &stored);
+            let needs_location =
+                origin == Origin::Client && !self.running.node.cluster_has_backup_location();
+            let work =
+                move || with_flag((&name, text.as_deref()), needs_location, flags, &base, &stored);
             elsewhere(|| work().map_err(|failure| failure.to_string())).await?
         } else {
             let value = text.clone().unwrap_or_else(|| self.running.default(name));
             (stored.with(name, text.as_deref(), base), Effect::Config(name.clone(), value))
         };
         self.running.check(&effect, changing.is_forced)?;
-        if let (Effect::Memory(bytes), Origin::Member) = (&effect, origin) {
+        if let (Effect::Memory(bytes), Origin::Member) = (&effect, origin)
+            && *bytes < self.running.node.own_memory_limit()
+        {
             self.running.node.check_adopted_memory_limit(*bytes)?;
         }
         if !changing.is_check {

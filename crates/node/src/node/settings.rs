@@ -26,10 +26,16 @@ impl Node {
         self.driver.borrow().health.gossip.machines.settings.subscribe()
     }
 
-    /// Checks that this node can adopt a cluster-wide update that sets its memory limit to `bytes`.
+    /// This node's own limit on the size of its data. It is `u64::MAX` with the disk engine.
+    #[doc(hidden)]
+    pub fn own_memory_limit(&self) -> u64 {
+        self.driver.borrow().replica.own_memory_limit()
+    }
+
+    /// Checks that a memory limit of `bytes` on this node would not lower the cluster's limit.
     ///
     /// # Errors
-    /// The new limit would lower the limit of the whole cluster, or that is not known yet.
+    /// The other members have higher limits, or have not reported their limits yet.
     #[doc(hidden)]
     pub fn check_adopted_memory_limit(&self, bytes: u64) -> Result<(), String> {
         crate::join_memory::check_adoption(&self.driver.borrow(), bytes)

@@ -111,15 +111,24 @@ impl Keeper {
             Some(value) => format!("config set {name} {value}"),
             None => format!("config reset {name}"),
         };
-        match self.apply(&changing, Origin::Member).await {
+        let applied = self.apply(&changing, Origin::Member).await;
+        let mut outcome = applied
+            .map_err(|why| format!("the cluster-wide `{command}` is not applied here: {why}"));
+        if outcome.is_ok() && name == MAX_MEMORY {
+            // A higher limit is always applied, but may still be below the other members' limits.
+            let node = &self.running.node;
+            outcome = node
+                .check_adopted_memory_limit(node.own_memory_limit())
+                .map_err(|why| format!("the other members ignore this node's max-memory: {why}"));
+        }
+        match outcome {
             Ok(()) => {
                 self.sources.cluster_wide.record(name, update, None);
                 tracing::info!("applied the cluster-wide `{command}`");
                 let record = || Record::new(Subject::Settings, "adopt").with(command);
                 self.audit.note(Outcome::Ok, record);
             }
-            Err(why) => {
-                let warning = format!("the cluster-wide `{command}` is not applied here: {why}");
+            Err(warning) => {
                 if self.sources.cluster_wide.record(name, update, Some(warning.clone())) {
                     tracing::warn!("{warning}");
                 }
