@@ -26,6 +26,7 @@ type Backups<'a> = &'a [(Name, File)];
 struct Loss<'a> {
     /// From the last backup before the loss to the first backup that shows it.
     backups: Backups<'a>,
+    /// The number of lost keys, or 0 while later backups must decide whether this is a large loss.
     keys: u64,
 }
 
@@ -68,6 +69,8 @@ pub(super) fn protect(
             break;
         }
     }
+    // Only the newest backups can be undecided, so they need no limit.
+    kept.extend(losses.extract_if(.., |loss| loss.keys == 0).flat_map(|loss| loss.backups));
     if let Some(later) = losses.get_mut(LOSSES_MAX..) {
         later.sort_by_key(|loss| Reverse(loss.keys));
     }
@@ -110,7 +113,10 @@ impl Search<'_> {
             let Some((before, after)) = before.zip(self.keys(file)?) else {
                 // One of the files is damaged or needs another key, so compare their sizes instead.
                 if file.bytes < first.bytes / 2 {
-                    return Ok(loss(before.map_or(0, |counts| counts.keys)));
+                    return Ok(loss(before.map_or(1, |counts| counts.keys.max(1))));
+                }
+                if before.is_none() && file.bytes >= first.bytes - first.bytes / 10 {
+                    break;
                 }
                 continue;
             };
