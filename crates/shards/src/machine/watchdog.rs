@@ -40,7 +40,13 @@ struct Sample {
 
 impl Sample {
     fn first(now: Mono) -> Self {
-        Self { missing: u64::MAX, arriving_bytes: 0, peak_bytes: 0, restarts: 0, progressed_at: now }
+        Self {
+            missing: u64::MAX,
+            arriving_bytes: 0,
+            peak_bytes: 0,
+            restarts: 0,
+            progressed_at: now,
+        }
     }
 
     fn update(&mut self, missing: u64, arriving_bytes: u64, now: Mono) {
@@ -69,12 +75,20 @@ impl Watchdog {
     /// has made no progress for [`BLOCKED_AFTER`].
     pub(super) fn observe(&mut self, overview: &ClusterOverview, now: Mono) -> Option<String> {
         let before = std::mem::take(&mut self.0);
-        for (transfer, missing) in transfers(overview) {
+        let transfers = transfers(overview);
+        let awaited = transfers.iter().filter(|(_, missing)| missing.is_none()).count();
+        let awaited_before = before.values().filter(|sample| sample.missing == u64::MAX).count();
+        for (transfer, missing) in transfers {
             let missing = missing.unwrap_or(u64::MAX);
             let load = overview.table.loads.get(&transfer.target);
             let arriving_bytes = load.map_or(0, |load| load.arriving_bytes);
             let mut sample = before.get(&transfer).copied().unwrap_or(Sample::first(now));
             sample.update(missing, arriving_bytes, now);
+            if awaited < awaited_before {
+                // A completed snapshot of another shard also lowers the target's byte count.
+                sample.restarts = 0;
+                sample.peak_bytes = 0;
+            }
             self.0.insert(transfer, sample);
         }
         let (Transfer { shard, target, .. }, _) =
