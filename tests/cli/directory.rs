@@ -57,7 +57,11 @@ fn a_file_is_no_directory() {
     for place in [file.clone(), file.join("below")] {
         let ended = refused("n1", "127.0.0.1:0", &place);
         assert!(ended.err.contains("thesis.txt"), "{}", ended.err);
-        assert!(ended.err.contains(" is a file; specify an existing or new directory"), "{}", ended.err);
+        assert!(
+            ended.err.contains(" is a file; specify an existing or new directory"),
+            "{}",
+            ended.err
+        );
     }
 }
 
@@ -69,7 +73,10 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
     let identity = dir.path().join("identity");
     for (spoil, what) in [
         (&(|| std::fs::write(&identity, "").unwrap()) as &dyn Fn(), "its 0 bytes do not start"),
-        (&|| std::fs::remove_file(&identity).unwrap(), "the file is missing, although a Raft log exists"),
+        (
+            &|| std::fs::remove_file(&identity).unwrap(),
+            "the file is missing, although a Raft log exists",
+        ),
     ] {
         spoil();
         let before = content(dir.path());

@@ -54,7 +54,8 @@ fn a_copy_of_a_members_directory_does_not_put_the_member_out_and_says_why_it_is_
     cluster.restart(member);
     cluster.wait_until_ready();
     cluster.restart(copy);
-    let why = format!("another process is already running as {} at {}", original.name, original.addr);
+    let why =
+        format!("another process is already running as {} at {}", original.name, original.addr);
     until("the copy says why it is refused", LONG, || {
         let ready = http::get(cluster.addr(copy), "/readyz").map_err(|error| error.to_string())?;
         let status = cluster.status(copy)?.text("/trouble");

@@ -162,7 +162,11 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
     });
     cluster.restart(2);
     until("it says who answers", LONG, || match cluster.try_once(0, &["GET", "k"]).0 {
-        Outcome::NotApplied(why) if why.contains("a different node is listening at n3's address") => Ok(()),
+        Outcome::NotApplied(why)
+            if why.contains("a different node is listening at n3's address") =>
+        {
+            Ok(())
+        }
         other => Err(format!("{other:?}")),
     });
     assert_eq!(cluster.status(2).unwrap().text("/role"), "waiting");

@@ -97,7 +97,10 @@ fn certificates_between_members_are_introduced_node_by_node_and_then_required() 
     let (certificate, key) = (file("intruder.pem"), file("intruder.key"));
     for (flags, why) in [
         (&[][..], "it requires a certificate"),
-        (&["--peer-cert", &certificate, "--peer-key", &key], "the peer rejected the local certificate"),
+        (
+            &["--peer-cert", &certificate, "--peer-key", &key],
+            "the peer rejected the local certificate",
+        ),
     ] {
         let stranger = cluster.add_with_flags(JoinMode::Join, flags);
         cluster.wait_for_log(stranger, &format!("the connection can't be encrypted: {why}"));

@@ -44,7 +44,10 @@ fn the_id_of_a_client_is_refused_by_other_nodes_and_after_a_restart() {
         for start in ["KILL ID", "UNBLOCK", "LIST ID", "TRACKING ON REDIRECT"] {
             let line = format!("CLIENT {start} {id}");
             let refused = command(&Vec::from_iter(line.split(' '))).query::<()>(&mut connection);
-            assert!(refused.unwrap_err().to_string().contains("connected to another node"), "{line}");
+            assert!(
+                refused.unwrap_err().to_string().contains("connected to another node"),
+                "{line}"
+            );
         }
     };
     is_refused_by(&cluster, 0);

@@ -224,7 +224,10 @@ fn what_can_not_be_recovered_is_refused_with_the_reason() {
     let mut cluster = Cluster::empty(&[]);
     let dir = cluster.dir().join("nothing");
     let nothing = dir.display().to_string();
-    assert!(refused(&["recover", "--data-dir", &nothing, "--dry-run"]).contains("is not the data directory"));
+    assert!(
+        refused(&["recover", "--data-dir", &nothing, "--dry-run"])
+            .contains("is not the data directory")
+    );
     assert!(!dir.exists(), "asking makes nothing");
     let waiting = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(waiting, "listening on");

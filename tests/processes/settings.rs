@@ -100,7 +100,10 @@ fn one_command_ends_oom_on_all_members_and_outlasts_their_restart() {
         [["maxmemory", "0.25 GiB"], ["timeout", "5m"], ["max-memory-policy", "volatile-lru"]]
     {
         let ended = config(&["set", words[0], words[1]]);
-        assert!(ended.code == Some(0) && ended.out.contains("persists across restarts"), "{ended:?}");
+        assert!(
+            ended.code == Some(0) && ended.out.contains("persists across restarts"),
+            "{ended:?}"
+        );
     }
     until("writes are taken again", LONG, &mut write);
 

@@ -56,7 +56,10 @@ fn take_over(cluster: &mut Cluster) -> String {
 fn assert_the_old_region_ends(cluster: &mut Cluster, new: &str) {
     for node in OLD {
         assert_eq!(cluster.wait_for_end(node, LONG).code(), Some(3));
-        cluster.wait_for_log(node, &format!("taken over by cluster {new}, so this node no longer serves requests"));
+        cluster.wait_for_log(
+            node,
+            &format!("taken over by cluster {new}, so this node no longer serves requests"),
+        );
     }
     let (outcome, _) = cluster.try_once(STANDBY, &["SET", "new", "still"]);
     assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");

@@ -185,7 +185,10 @@ impl Comparison {
             };
             for code in self.libraries.iter().filter(|code| !has(code)) {
                 let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-                self.differences.add(format!("the function library {} is missing or different in the cluster", Quoted(head)));
+                self.differences.add(format!(
+                    "the function library {} is missing or different in the cluster",
+                    Quoted(head)
+                ));
             }
         }
         if self.differences.count > 0 {

@@ -136,7 +136,8 @@ impl Events {
     }
 
     pub(crate) fn add_stream(&self, key: (u64, &[u8])) -> Outcome<()> {
-        let why = || Halt::Spoiled("the source has too many streams for --scan with --follow".to_owned());
+        let why =
+            || Halt::Spoiled("the source has too many streams for --scan with --follow".to_owned());
         locked(&self.streams).add(key).then_some(()).ok_or_else(why)
     }
 

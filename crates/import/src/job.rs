@@ -39,7 +39,8 @@ const QUEUED_MAX: usize = 4;
 /// The most characters of a reason that the record keeps.
 const REASON_CHARS_MAX: usize = 500;
 /// Why an import can't go on once some shards let its keys expire.
-const ONLY_ITS_END: &str = "all keys were copied and compared, and only the final step was interrupted";
+const ONLY_ITS_END: &str =
+    "all keys were copied and compared, and only the final step was interrupted";
 
 pub(crate) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()

@@ -194,7 +194,11 @@ impl<'a> Replica<'a> {
                         inexact.note(db, command.args);
                     }
                 },
-                Ok(None) => return Err(Halt::Spoiled("data is missing from the spool directory".to_owned())),
+                Ok(None) => {
+                    return Err(Halt::Spoiled(
+                        "data is missing from the spool directory".to_owned(),
+                    ));
+                }
                 Err(error) => return Err(error.at(offset)),
             }
         }

@@ -88,7 +88,9 @@ impl Source for Scan<'_> {
         survey.notes.extend(self.servers.notes(self.options)?);
         self.servers.check_slots()?;
         if self.options.follows && !record.shards.is_empty() {
-            return Err(Halt::Spoiled("the source's keyspace events since the interruption are lost".to_owned()));
+            return Err(Halt::Spoiled(
+                "the source's keyspace events since the interruption are lost".to_owned(),
+            ));
         }
         let what = if self.options.checks { "checked" } else { "copied" };
         self.board.begin(what, Unit::Keys, 0);
@@ -96,7 +98,10 @@ impl Source for Scan<'_> {
             // A cursor means nothing to another process.
             let id = server.connect()?.info("server")?.get("run_id").unwrap_or("").to_owned();
             if record.shards.get(&shard.name).is_some_and(|(known, _)| *known != id) {
-                return Err(Halt::Spoiled(format!("{} has restarted, so the saved SCAN cursor is invalid", server.addr)));
+                return Err(Halt::Spoiled(format!(
+                    "{} has restarted, so the saved SCAN cursor is invalid",
+                    server.addr
+                )));
             }
             *locked(&shard.id) = id;
             // Order matters: a change is either seen by the scan, or told.

@@ -93,8 +93,7 @@ pub(crate) fn of_databases(
     };
     if !matches!(meaning, Meaning::Nothing) && (selection.merges || !mapping.has_whole_databases())
     {
-        let why =
-            "with --add-prefix, --match or --merge, the command would also affect the \
+        let why = "with --add-prefix, --match or --merge, the command would also affect the \
                  cluster's other keys";
         return Err(unfollowable(args, why));
     }

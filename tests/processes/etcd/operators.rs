@@ -165,7 +165,10 @@ fn certificates_alone_guard_a_node_and_a_plain_port_has_only_probes_and_metrics(
     for weaker in ["--tls=allow", "--tls-client-auth=optional"] {
         let ended =
             quorate::run(&[&["serve", "--print-config", weaker], &tls[..], &addrs].concat());
-        assert!(ended.code == Some(2) && ended.err.contains("require client certificates"), "{ended:?}");
+        assert!(
+            ended.code == Some(2) && ended.err.contains("require client certificates"),
+            "{ended:?}"
+        );
     }
     cluster.add_with_flags(JoinMode::Bootstrap, &[&tls[..], &addrs].concat());
     let status = |path| http::get(&probes, path).map(|it| it.status).map_err(|it| it.to_string());

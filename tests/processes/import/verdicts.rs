@@ -186,7 +186,8 @@ fn the_check_names_each_command_of_an_append_only_file_that_the_cluster_would_re
     let code = "#!lua name=own\nlocal v = server.VALKEY_VERSION server.register_function('f', function() end)";
     load(&redis.addr, code);
     let library = "can't load the library \"#!lua name=own\"";
-    check(&redis).fails_with(&["\"inside\" of database 0: Quorate does not support BYPOLYGON", library]);
+    check(&redis)
+        .fails_with(&["\"inside\" of database 0: Quorate does not support BYPOLYGON", library]);
     Import::start(&cluster, &[&redis.url, "--check"]).fails_with(&[library, "VALKEY_VERSION"]);
 }
 

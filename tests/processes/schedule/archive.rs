@@ -206,9 +206,15 @@ fn check_bad_files(place: &str, file: &Path, before: &str) {
     fs::remove_file(file).unwrap();
     for target in [["--before", before], ["--until", "end"]] {
         let said = refused(place, &target);
-        assert!(said.contains("missing the archive file after") && said.contains("before entry"), "{said}");
+        assert!(
+            said.contains("missing the archive file after") && said.contains("before entry"),
+            "{said}"
+        );
     }
-    assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("missing the archive files"));
+    assert!(
+        quorate::refused(&["backup", "verify", place, "--replay"])
+            .contains("missing the archive files")
+    );
     let searched = quorate::run(&["backup", "log", place]);
     assert!(searched.code == Some(1) && searched.err.contains("are missing"), "{searched:?}");
     assert!(searched.out.lines().any(|line| line.starts_with(before)), "{searched:?}");

@@ -215,7 +215,10 @@ fn keys_come_back_from_an_archive_whose_key_has_changed_and_a_planted_file_is_re
         assert!(files.iter().all(|name| is_encrypted(&place.join(name))), "{files:?}");
         quorate::done(&[&["backup", "verify", "--replay"], &source[..]].concat());
         let said = quorate::refused(&["backup", "log", source[0], KEY, &new]);
-        assert!(said.contains(&format!(".qar: the file is encrypted with the key {old_id}")), "{said}");
+        assert!(
+            said.contains(&format!(".qar: the file is encrypted with the key {old_id}")),
+            "{said}"
+        );
 
         let [[flush, ..]] = &archive::log(&source, &["--command", "flushall"])[..] else {
             panic!()

@@ -188,8 +188,8 @@ fn a_machine_that_lacks_a_shard_shows_it_and_when_it_has_no_leader() {
         until("the doctor finds nothing about the shards", LONG, || {
             let text =
                 if is_command { said(&lacking, &["doctor"]) } else { page(&lacking, "/v1/doctor") };
-            let is_false =
-                ["unlike in", "nobody leads", "no leader is known", "waiting to join"].map(|it| text.contains(it));
+            let is_false = ["unlike in", "nobody leads", "no leader is known", "waiting to join"]
+                .map(|it| text.contains(it));
             if text.contains("each node votes in") && is_false == [false; 4] {
                 Ok(())
             } else {

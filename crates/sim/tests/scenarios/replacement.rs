@@ -155,11 +155,16 @@ fn the_shards_keep_their_majority_if_the_spare_dies_when_it_gets_its_vote() {
 #[test]
 fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
     for (restarts, expected) in [(false, "n3"), (true, "n4")] {
-        let mut sim = in_zones(1, 1, |_| (), |_, config| {
-            config.pace.tick = Duration::from_millis(50);
-            config.entries_kept = 4;
-            config.snapshot_log_bytes = 64 * 1024;
-        });
+        let mut sim = in_zones(
+            1,
+            1,
+            |_| (),
+            |_, config| {
+                config.pace.tick = Duration::from_millis(50);
+                config.entries_kept = 4;
+                config.snapshot_log_bytes = 64 * 1024;
+            },
+        );
         sim.stop(3, Kill::Process);
         let value = "v".repeat(32 * 1024);
         for write in 0..1024 {
@@ -183,10 +188,15 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
 
 #[test]
 fn the_leader_raises_an_alarm_while_the_only_archiver_has_a_full_disk() {
-    let mut sim = in_zones(1, 0, |_| (), |spec, config| {
-        config.pace.tick = Duration::from_millis(50);
-        config.backups = (spec.number == 3).then(schedule);
-    });
+    let mut sim = in_zones(
+        1,
+        0,
+        |_| (),
+        |spec, config| {
+            config.pace.tick = Duration::from_millis(50);
+            config.backups = (spec.number == 3).then(schedule);
+        },
+    );
     let is_raised = |sim: &Sim| format!("{:?}", sim.status(1).alarms).contains("stopped storing");
     sim.world.disk(sim.host(3)).fill(0);
     write_for(&mut sim, 40);
