@@ -194,14 +194,14 @@ def every_database(t: Trial, size: int) -> None:
 
 @stated.REPLY.case("reply|answer", [RESP], slack=8 * KIB, far=4)
 # Over HTTP, a value counts twice while it is written.
-@stated.REPLY.case("reply|answer", [HTTP], slack=2 * MIB, far=4)
+@stated.REPLY.case("reply|answer|JSON response would exceed", [HTTP], slack=2 * MIB, far=4)
 def a_reply_of_large_values(t: Trial, size: int) -> None:
     value = b"v" * -(-size // 256)
     t.prepare([["SET", "k", value]])
     assert t.ask("MGET", *["k"] * 256) == [value] * 256
 
 
-@stated.REPLY.case("reply|answer", stated.COMMANDS, slack=8 * MIB, step=8 * KIB, far=4)
+@stated.REPLY.case("reply|answer|JSON response would exceed", stated.COMMANDS, slack=8 * MIB, step=8 * KIB, far=4)
 def a_reply_of_many_values(t: Trial, size: int) -> None:
     value = b"v" * 1000
     t.prepare([["RPUSH", "k", *[value] * 1024]])

@@ -267,7 +267,8 @@ fn a_leader_hands_over_when_fsyncs_take(delay: Duration) {
     // It does not get the lead back while its disk is slow.
     let name = cluster.recipe(leader).name.clone();
     let status = cluster.status(leader).unwrap();
-    assert!(status.text("/disk_slow").contains("takes"), "{name} says nothing of its disk");
+    let report = status.text("/disk_slow");
+    assert!(report.contains("take up to"), "{name} says nothing of its disk");
     drop(slow);
     cluster.wait_until_equal();
 }

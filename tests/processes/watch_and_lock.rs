@@ -79,7 +79,7 @@ fn watch_prints_every_change_once_when_its_node_is_killed() {
     assert_eq!((&one["revision"], &one["events"][0]["key"]), (&"5".into(), &Value::from("w/2")));
     done(addr, "POST compact", r#"{"revision":5}"#);
     let refusal = quorate::refused(&["watch", "--from", "2", "--addr", &addrs]);
-    assert!(refusal.contains("before revision 5 is compacted"), "{refusal}");
+    assert!(refusal.contains("before revision 5 has been compacted"), "{refusal}");
     assert!(quorate::refused(&["watch", "--addr", cluster.addr(leader)]).contains("refused"));
 }
 
