@@ -181,7 +181,7 @@ SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards per cluster
 MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("shards per node"),
                elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
                         "it needs a cluster of its own"))
-NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "This node's name"))
+NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "The name of this node"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
 PACES = {

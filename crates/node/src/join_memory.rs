@@ -71,7 +71,9 @@ impl MemoryCheck {
             configured_limit: machines.settings.memory_limit(),
             data_bytes: replica.keyspace().used_bytes().saturating_add(shards_bytes.unwrap_or(0)),
             will_vote: !info.learner && (has_vacancy || info.replaces.0 != 0),
-            rebuilds_unknown_member: members.by_name(&info.name).is_some_and(|(node, _)| !health.gossip.has_reported(node)),
+            rebuilds_unknown_member: members
+                .by_name(&info.name)
+                .is_some_and(|(node, _)| !health.gossip.has_reported(node)),
         })
     }
 

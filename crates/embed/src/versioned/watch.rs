@@ -69,7 +69,7 @@ impl Versioned {
 }
 
 fn no_leader() -> Error {
-    let reason = "this node can't reach a leader, so the watch may be behind the cluster".into();
+    let reason = "this node has no leader, so the watch may be behind the cluster".into();
     Error::NotApplied { reason, hint: None }
 }
 

@@ -57,7 +57,9 @@ impl Stalls {
             // A snapshot transfer can be slow, so a member that needs a snapshot counts as
             // progressing unless its disk hangs or its transfers keep failing.
             let needs_snapshot = progress.snapshot || !group.reaches_back_to(progress.needs_after);
-            let is_excused = needs_snapshot && gossip.disk_delay(node) < STALLED_AFTER && replica.failed_snapshot_transfers(node) < FAILED_TRANSFERS_MAX;
+            let is_excused = needs_snapshot
+                && gossip.disk_delay(node) < STALLED_AFTER
+                && replica.failed_snapshot_transfers(node) < FAILED_TRANSFERS_MAX;
             let mut waited = Duration::ZERO;
             if progress.matched < replica.applied() && !is_excused {
                 if let Some((matched, time)) = before.waiting.get(&node)

@@ -418,8 +418,8 @@ fn random_watchers_get_each_of_their_changes_once_and_in_order() {
                 44..47 => fixture.table.request_progress(stream),
                 47..50 => fixture.wait(1),
                 50 => {
-                    fixture.revisions.compacted =;
-                        fixture.revisions.compacted.max(below(current + 1))
+                    fixture.revisions.compacted =
+                        fixture.revisions.compacted.max(below(current + 1));
                 }
                 51..70 => drop(fixture.run_iteration()),
                 _ => {
