@@ -1,5 +1,6 @@
-//! Each alarm shows on every node in `status`, `doctor`, log, metrics, alerts and what the
-//! dashboard reads, and ends with its cause. Tests of disks and splits use the same checks.
+//! Tests that every node reports each alarm in `status`, `doctor`, the log, metrics, alerts and the
+//! dashboard's data, and clears the alarm when its cause ends. Other tests, such as those for full
+//! disks and split brain, reuse these checks.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

@@ -1,4 +1,5 @@
-//! The audit log of a real node, with clients of both protocols.
+//! Tests that the audit log records the actions of Redis and HTTP clients without revealing secrets
+//! or values.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! `quorate backup`: out of a cluster that goes on, into a new one.
+//! Tests that `quorate backup` backs up a running cluster and restores the backup into a new
+//! cluster.
 
 use std::fs;
 use std::io::Write as _;

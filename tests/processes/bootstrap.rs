@@ -1,4 +1,5 @@
-//! Nodes that bootstrap a cluster together, find each other by name, and move.
+//! Tests that nodes bootstrap one cluster together, discover each other by host name, and reconnect
+//! after their addresses change.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,5 @@
-//! A Redis client (redis-rs) that tells the outcomes apart: done, certainly not, unknown.
+//! Wraps a redis-rs client to classify the outcome of each command as applied, definitely not
+//! applied, or unknown.
 
 use std::time::Duration;
 

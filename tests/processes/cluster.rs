@@ -1,5 +1,5 @@
-//! A cluster of real processes in a temporary directory: nodes are numbered from 0 and called `n1`,
-//! `n2`, ...
+//! Starts and controls a test cluster of real processes in a temporary directory. Nodes are indexed
+//! from 0 and named `n1`, `n2` and so on.
 
 use std::panic::Location;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Collections of all types, changed together by a script, while nodes die.
+//! Tests that collections of all types stay consistent with each other when one script updates them
+//! together while nodes are killed.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

@@ -1,4 +1,5 @@
-//! Irreversible commands show their consequences, and ask first at a terminal.
+//! Tests that irreversible commands show their consequences, and ask for confirmation when run at a
+//! terminal.
 
 use std::fs;
 

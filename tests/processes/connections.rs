@@ -1,4 +1,5 @@
-//! Connections of every kind, more of them than the node has files for.
+//! Tests that a node keeps running when clients open more connections than its file descriptor
+//! limit allows, and that it accepts connections on both loopback addresses.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,5 @@
-//! kill -9: of the leader, of followers, of a minority, of everybody.
+//! Tests that a cluster recovers with every acknowledged write after `kill -9` of the leader, of
+//! followers, of a minority or of all nodes.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! The ancestors' curl lines, letter by letter, and `/v1`, against the leader and a follower.
+//! Runs the unmodified `curl` examples of hraftd, huffleraft and raft-kv-example, whose HTTP APIs
+//! Quorate supports, and of the `/v1` API against the leader and a follower.
 
 use std::time::Duration;
 

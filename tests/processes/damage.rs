@@ -1,4 +1,5 @@
-//! What is wrong in a member's files: never answered with, never sent on, and gone after a restart.
+//! Tests that a member never serves or replicates corrupted data from its files, and that it
+//! recovers after a restart.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;

@@ -1,4 +1,4 @@
-//! `quorate get`, `set`, `del`, `keys`, `shell` and `leases`.
+//! Tests the `quorate` subcommands `get`, `set`, `del`, `keys`, `shell` and `leases`.
 
 mod versioned;
 

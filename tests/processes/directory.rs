@@ -1,4 +1,5 @@
-//! The data directory: one process at a time, one name for life.
+//! Tests that only one process at a time can use a data directory, and that the directory is
+//! permanently tied to one node name.
 
 use std::fs;
 use std::process::Command;

@@ -1,8 +1,9 @@
-//! The disk engine in real processes: killed, mixed with the memory engine, fed by snapshots both
-//! ways.
+//! Tests the disk engine in real processes, including crash recovery, clusters that mix disk and
+//! memory engines, and snapshot transfers between the two engines.
 //!
-//! All other tests run on it, too: `QUORATE_TEST_ENGINE=disk cargo xtask test --test processes`,
-//! or `mixed` for every other node.
+//! To run all other process tests on the disk engine, use
+//! `QUORATE_TEST_ENGINE=disk cargo xtask test --test processes`. The value `mixed` selects the disk
+//! engine for every second node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

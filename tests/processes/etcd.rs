@@ -1,4 +1,5 @@
-//! etcd's API on real nodes, through our own gRPC client and through the JSON gateway.
+//! Tests the etcd API on real nodes, through Quorate's own gRPC client and through the JSON
+//! gateway. This file contains the code that those tests share.
 
 mod calls;
 mod etcdctl;

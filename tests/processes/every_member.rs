@@ -1,4 +1,5 @@
-//! One view of all members: `quorate status`, `slowlog` and `clients`, and `/v1/nodes`.
+//! Tests that `quorate status`, `quorate slowlog`, `quorate clients` and `/v1/nodes` report on all
+//! members through a single node.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

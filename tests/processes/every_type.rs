@@ -1,5 +1,5 @@
-//! Each type of key goes through all that works on keys of any type. A new type does not compile
-//! without an example here.
+//! Tests every data type with the features that accept any type, such as `DUMP`, `COPY`, export and
+//! import. When a type is added, this file fails to compile until it has an example of that type.
 
 use quorate_api::Kind;
 use redis::Value;

@@ -1,4 +1,4 @@
-//! Time to live: the same on every node, and unmoved by whoever leads.
+//! Tests that keys expire consistently on every node, regardless of leader changes.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! `quorate export` and `redis-cli --rdb`: real servers load the files.
+//! Tests that real Redis and Valkey servers can load the files that `quorate export` and
+//! `redis-cli --rdb` produce.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,4 +1,4 @@
-//! fsync that fails, and fsync that takes its time: injected into the thread that writes the log.
+//! Tests how a node handles failing and slow fsync calls on the thread that writes the Raft log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

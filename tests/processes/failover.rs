@@ -1,4 +1,5 @@
-//! Stock clients go on when their node fails, and miss no write; the programs are in `failover/`.
+//! Tests that unmodified client libraries fail over without missing a write when their node fails.
+//! The client programs are in `failover/`.
 
 use std::time::Duration;
 

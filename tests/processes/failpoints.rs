@@ -1,15 +1,17 @@
-//! kill -9 at every failpoint: each disk operation that changes something, before it, after it, and
-//! in the middle of a write; while a node is bootstrapped, serves, starts again, joins, catches up
-//! and gives up what is damaged; on the disk engine also between the steps of a flush, a
-//! compaction, a seal and a removal.
+//! Tests crash recovery by killing a node (`kill -9`) at every failpoint.
 //!
-//! A scenario is run once in which nobody dies, and every arrival is written down. Then the node
-//! dies at each of these points and is started again. [`points`] lists all that there are: one that
-//! is not reached any more fails the test, and so does one that is not listed.
+//! There are failpoints before and after each operation that modifies the disk, and in the middle
+//! of each write. The disk engine also has failpoints between the steps of a flush, a compaction, a
+//! seal and a removal. The scenarios cover bootstrapping, serving, restarting, joining, catching up
+//! and discarding corrupted data.
 //!
-//! `cargo xtask test --test processes failpoints`. Every point is
-//! walked in one scenario, which the seed draws; with `QUORATE_TEST_ALL=1` in all of them. Not
-//! walked: what recovery does on a full disk, where it writes to the same place instead.
+//! Each scenario first runs without a crash to record the failpoints that it reaches. The test then
+//! kills the node at each of these failpoints and restarts it. [`points`] lists all failpoints. The
+//! test fails if a listed failpoint is never reached, or if a reached failpoint is not listed.
+//!
+//! Run the tests with `cargo xtask test --test processes failpoints`. Each failpoint is tested in
+//! one scenario that the seed selects, or in all scenarios with `QUORATE_TEST_ALL=1`. The tests do
+//! not cover recovery on a full disk, which writes in place instead.
 
 mod commands;
 mod points;

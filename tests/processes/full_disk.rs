@@ -1,8 +1,8 @@
-//! A disk without free space: a file system of its own for one node, filled to the last byte and
-//! freed again.
+//! Tests how nodes handle a full disk. A node runs on its own file system, which the test fills
+//! completely and later frees.
 //!
-//! Needs mount namespaces (`unshare --map-root-user --mount`); nothing is left behind, whatever
-//! happens.
+//! The tests require mount namespaces (`unshare --map-root-user --mount`), so no mount is left
+//! behind however a test ends.
 
 use std::fs::File;
 use std::io::Write;

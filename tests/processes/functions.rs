@@ -1,4 +1,5 @@
-//! Functions on real nodes: where libraries last, who may use them, and what ends them.
+//! Tests Redis functions on real nodes, including the persistence of libraries, permissions, and
+//! killing a running function.
 
 use redis::Value;
 

@@ -1,4 +1,5 @@
-//! A proxy in front of a node, like a router that translates addresses. It records what passes.
+//! Implements a TCP proxy that stands in front of a node like a NAT router, and records the traffic
+//! that it forwards.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,4 +1,5 @@
-//! Leadership moves without anybody noticing: at shutdown, on request, and away from a slow disk.
+//! Tests that leadership transfers do not disrupt clients, whether a shutdown, an operator or a
+//! slow disk causes the transfer.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,5 @@
-//! Machines are replaced as in a scaling group: one dies, another joins, and no operator helps.
+//! Tests that the member policy replaces voters without an operator when nodes fail and new nodes
+//! join, as in an auto-scaling group.
 
 use serde_json::Value;
 

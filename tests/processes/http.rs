@@ -1,4 +1,5 @@
-//! The smallest HTTP client that will do: one request per connection, an answer with a length.
+//! Implements a minimal HTTP client for tests. It sends one request per connection and expects a
+//! response of known length.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,4 +1,4 @@
-//! `/v1/commands` on real nodes.
+//! Tests running Redis commands through the HTTP endpoint `/v1/commands` on real nodes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

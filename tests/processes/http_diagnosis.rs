@@ -1,4 +1,4 @@
-//! `/v1/history`, `/v1/log` and `/v1/doctor` on real nodes.
+//! Tests the diagnostic endpoints `/v1/history`, `/v1/log` and `/v1/doctor` on real nodes.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! `/v1/keys` and `/v1/key` on real nodes.
+//! Tests listing and inspecting keys through `/v1/keys` and `/v1/key` on real nodes.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! `/v1/versioned` on real nodes.
+//! Tests the keys, transactions, watches, leases and locks of the `/v1/versioned` API on real
+//! nodes.
 
 mod large;
 

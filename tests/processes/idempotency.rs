@@ -1,5 +1,5 @@
-//! `Idempotency-Key`: a write sent again takes effect once, whichever node gets it and whoever has
-//! died.
+//! Tests that a write that is retried with the same `Idempotency-Key` takes effect once, even on a
+//! different node or after the leader has failed.
 
 use crate::cluster::Cluster;
 use crate::http::{self, Answer};

@@ -1,13 +1,13 @@
-//! Disks whose power fails: one ext4 image on a loop device per node, in a mount namespace of their
-//! own.
+//! Provides disks on which a test can simulate a power failure. Each node has an ext4 image on a
+//! loop device, and the images are mounted in a private mount namespace.
 //!
-//! The namespace lives as long as its keeper and the processes in it. When they end, with the test
-//! or before it, by panic or by signal, the kernel unmounts what is mounted and frees the loop
-//! devices.
+//! The namespace exists as long as a keeper process or any other process runs in it. When these
+//! processes exit, even after a panic or a signal, the kernel unmounts the images and frees the
+//! loop devices.
 //!
-//! What a power failure takes: all that the file system has not handed to its device, data and
-//! journal alike. What it does not take: what the device itself would hold in a volatile cache, for
-//! a loop device has none that could be emptied.
+//! A simulated power failure discards all data and journal writes that the file system has not yet
+//! passed to the device. It cannot simulate the loss of a device's volatile write cache, because a
+//! loop device has no such cache to discard.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};

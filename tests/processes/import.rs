@@ -1,4 +1,5 @@
-//! `quorate import`, from real servers and their files.
+//! Tests `quorate import` from real servers and from their data files. This file contains the code
+//! that starts and controls an import.
 
 pub(crate) mod backups;
 pub(crate) mod etcd;

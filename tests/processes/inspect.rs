@@ -1,4 +1,5 @@
-//! `quorate inspect`: readable, and never written; and what the shell is told.
+//! Tests that `quorate inspect` describes a data directory without modifying it. It also tests the
+//! generated shell completions and manual pages.
 
 use std::collections::BTreeMap;
 use std::fs;

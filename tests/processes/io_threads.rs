@@ -1,4 +1,4 @@
-//! Redis clients of nodes with `--io-threads` notice no difference.
+//! Tests that `--io-threads` does not change the behaviour that Redis clients observe.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};

@@ -1,4 +1,5 @@
-//! Nodes that come in: on their own request or a user's, in every dialect, while clients write.
+//! Tests that nodes join a cluster while clients write, either at their own request or when an
+//! operator adds them through any of the supported APIs.
 
 use std::time::Instant;
 

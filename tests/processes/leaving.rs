@@ -1,4 +1,5 @@
-//! Nodes that leave: for good, with their name, and they say so themselves.
+//! Tests member removal. A removed node stops with an explanation and cannot rejoin, and its name
+//! cannot be reused.
 
 use std::time::{Duration, Instant};
 

@@ -1,12 +1,13 @@
-//! An ordinary life: what applications do all day, at a pace and for a time after which whatever is
-//! left behind shows.
+//! Runs a typical application workload as a soak test, to expose resource leaks.
 //!
-//! Sessions expire, values are written over, jobs come and go, requests carry idempotency keys, and
-//! some clients never close a connection; all of that on one small volume, with few open files. A
-//! node that cleans up more slowly than it is written to, keeps its log for too long, or runs out
-//! of files, refuses writes or stops. CI lives for seconds; `cargo xtask life --minutes 10` for as
-//! long as one likes. What takes minutes of *time* and little work, as the window of idempotency
-//! keys does, has its tests where time is simulated.
+//! Sessions expire, values are overwritten, jobs are queued and consumed, requests carry
+//! idempotency keys, and some clients never close their connections. The volume is small and the
+//! open file limit is low. A node therefore rejects writes or stops if it cleans up too slowly,
+//! retains its log for too long, or runs out of file descriptors.
+//!
+//! CI runs the test for seconds, and `cargo xtask life --minutes 10` runs it for a chosen duration.
+//! Behaviour that needs minutes of waiting but little work, such as the expiry of idempotency keys,
+//! is tested with simulated time instead.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! A node that was started and reads its data back: whoever asks it is told so.
+//! Tests that a node that is still loading its data after a restart responds to clients and reports
+//! that it is not ready.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! A member that has lost its disk comes back under its name and at its address, with a new number.
+//! Tests that a member that has lost its disk can rejoin with the same name and address but a new
+//! node ID.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! What scripts do on real nodes besides working on keys.
+//! Tests the behaviour of Lua scripts beyond key access on real nodes, including `SCRIPT KILL`,
+//! pub/sub, write pauses and Lua's limits.
 
 use std::io::Write as _;
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! Encryption between members, seen from the network.
+//! Tests encryption between members by inspecting their network traffic, and tests rolling changes
+//! of secrets and certificates.
 
 use std::fs;
 use std::path::Path;

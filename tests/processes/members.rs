@@ -1,5 +1,5 @@
-//! `quorate member ...`: members come, go, get votes and give them up, as an operator does it; and
-//! whoever watches is told.
+//! Tests adding, removing, replacing, promoting and demoting members with `quorate member`, and
+//! checks that the event stream reports these changes.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

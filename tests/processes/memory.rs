@@ -1,4 +1,5 @@
-//! A few bytes of commands can make gigabytes. A node with 1 GiB refuses them, and lives.
+//! Tests that a node limited to 1 GiB of memory rejects small requests that would produce gigabytes
+//! of data, and keeps running.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a node tells Prometheus and Redis' tools, and the files in `packaging/monitoring`.
+//! Tests the metrics that a node exposes to Prometheus and to Redis monitoring tools, and the
+//! dashboard and alerts in `packaging/monitoring`.
 
 use std::collections::BTreeSet;
 use std::fs;

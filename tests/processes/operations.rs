@@ -1,4 +1,5 @@
-//! The commands on the page about operations do what it says: taken from there, and run.
+//! Extracts the commands from `docs/operate/practise.md` and runs them, to test that they work as
+//! documented.
 
 use std::fs;
 use std::net::TcpListener;

@@ -1,3 +1,3 @@
-//! Random sequences of the administrative operations that the simulator does not reach.
+//! Tests random sequences of the administrative operations that the simulator does not cover.
 
 mod backups;

@@ -1,5 +1,6 @@
-//! What a client learns on one node and uses on another, as behind a Service or a DNS name: the
-//! table in `docs/reference/failover.md`.
+//! Tests using cursors, IDs and other values from one node on a different node, as clients do
+//! behind a Kubernetes Service or a DNS name. `docs/reference/failover.md` specifies the expected
+//! behaviour.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -1,6 +1,5 @@
-//! fsync that fails, and fsync that takes its time, on other threads than the one that writes the
-//! log: those that keep its files, make and receive snapshots, and write what the disk engine has
-//! in memory.
+//! Tests failing and slow fsync calls on threads other than the log writer. These threads manage
+//! log files, create and receive snapshots, and flush the disk engine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

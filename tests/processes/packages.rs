@@ -1,4 +1,5 @@
-//! Python packages that keep their data in Redis; the scripts are in `packages/`.
+//! Tests that Python packages that store their data in Redis work with Quorate. The test scripts
+//! are in `packages/`.
 
 use std::time::Duration;
 

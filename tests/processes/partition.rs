@@ -1,4 +1,5 @@
-//! Wires that delay, lose and cut: each node in a network namespace of its own.
+//! Tests a cluster under network delay, packet loss and partitions. Each node runs in its own
+//! network namespace.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Waiting for a state: asked again and again until it holds, never for longer than a deadline.
+//! Lets tests poll for a condition until a deadline, and check and report measured durations.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

@@ -1,5 +1,5 @@
-//! SIGSTOP and SIGCONT: processes that are there but do not answer, as in a partition or a moved
-//! machine.
+//! Tests a cluster whose nodes are paused with SIGSTOP and resumed with SIGCONT. A paused node
+//! exists but does not respond, as during a partition or a VM migration.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,9 @@
-//! Power loss for real: of one node, of all at once, at random moments under load; each node's data
-//! is on a file system of its own that forgets what was not synced.
+//! Tests that acknowledged writes survive when one node or all nodes lose power at random times
+//! under load. Each node has its own real file system, which discards unsynced data at the failure.
 //!
-//! Needs root, loop devices, `mkfs.ext4`, `xfs_io` and, for the control, `eatmydata`; where they
-//! can't be had, a skip that says so, also in CI: a container may lack them for good reasons.
+//! The tests require root, loop devices, `mkfs.ext4` and `xfs_io`, and the negative control
+//! requires `eatmydata`. If any is unavailable, the tests are skipped with a message, even in CI,
+//! because a container may legitimately lack them.
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! One `quorate serve`: started, signalled, waited for; killed when its owner goes.
+//! Starts, signals and waits for one `quorate serve` process. The process is killed when its handle
+//! is dropped.
 
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! Pub/sub between the clients of real nodes.
+//! Tests pub/sub messages and keyspace notifications between clients of different real nodes.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};

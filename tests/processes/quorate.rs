@@ -1,4 +1,5 @@
-//! Commands of the binary itself, run to their end.
+//! Locates or builds the `quorate` binary, runs its subcommands to completion and captures their
+//! output.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::ErrorKind;

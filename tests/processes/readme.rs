@@ -1,4 +1,4 @@
-//! What the README tells a newcomer to type works, as it stands there.
+//! Tests that the getting-started commands in the README work exactly as written.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! The majority is lost for good: what survives becomes a new cluster, and says what is lost.
+//! Tests `quorate recover` after the permanent loss of a majority. The command turns a surviving
+//! node into a new cluster and reports the data loss.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,10 +1,11 @@
-//! Commands on collections by chance, to Quorate and to a real Redis and Valkey: the replies must
-//! be the same.
+//! Sends random collection commands to Quorate and to real Redis and Valkey servers, and checks
+//! that the replies match.
 //!
-//! Three nodes, on either engine, asked through the leader or a follower. What may differ, and how
-//! words are drawn, is in `redis_differential`. Not asked: what chance or the order of a hash
-//! table decides (HSCAN, ZRANDMEMBER and their like), and ranges of names where scores differ, of
-//! which Redis promises nothing; nor does it for SORT by texts that are equal.
+//! Quorate runs as three nodes on either engine, and receives the commands through the leader or a
+//! follower. `redis_differential` generates the arguments and defines the permitted differences.
+//! The test omits commands whose results are random or depend on hash table order, such as `HSCAN`
+//! and `ZRANDMEMBER`. It also omits two cases that Redis leaves unspecified: lexicographical ranges
+//! over members with different scores, and `SORT` by equal strings.
 
 use crate::cluster::{Cluster, ENGINES};
 use crate::redis_differential::{play_for_a_while, reference};

@@ -1,11 +1,12 @@
-//! Commands by chance, to Quorate and to a real Redis and Valkey: the replies must be the same.
-//! Where these two differ, Redis is the reference. The keyspace events must be those of Redis, too.
+//! Sends random commands to Quorate and to real Redis and Valkey servers, and checks that the
+//! replies match. Where Redis and Valkey differ, Redis is the reference. Keyspace events must also
+//! match Redis.
 //!
-//! One by one and in transactions (MULTI), on either engine. Five seconds long;
-//! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ is in [`same`], each
-//! with its reason. Not asked: what chance or the engine decides (RANDOMKEY, SCAN's cursors), and
-//! SELECT with a number that is no 32-bit one, which Quorate refuses in the words for any other
-//! wrong number.
+//! Commands run individually and in `MULTI` transactions, on either engine. The test lasts five
+//! seconds, and `QUORATE_DIFFERENTIAL_SECONDS=600` turns it into a soak test. [`same`] lists the
+//! permitted differences with their reasons. The test omits results that are random or depend on
+//! the engine (`RANDOMKEY` and `SCAN` cursors). It also omits `SELECT` with an index that does not
+//! fit in 32 bits, which Quorate rejects with the same message as any other invalid index.
 
 mod events;
 pub(crate) mod reference;

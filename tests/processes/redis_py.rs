@@ -1,4 +1,5 @@
-//! redis-py: its default protocol and RESP2, pipelines, WATCH; the script stands beside this file.
+//! Tests redis-py with its default protocol and with RESP2, including pipelines and `WATCH`. The
+//! Python script is in the same directory as this file.
 
 use std::time::Duration;
 

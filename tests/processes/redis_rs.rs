@@ -1,4 +1,4 @@
-//! redis-rs: typed commands, pipelines, transactions, RESP3.
+//! Tests the redis-rs client with typed commands, pipelines, transactions and RESP3.
 
 use redis::{Commands, Connection, ProtocolVersion, RedisResult};
 

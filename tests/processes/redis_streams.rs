@@ -1,7 +1,9 @@
-//! Commands on streams by chance, to Quorate and to a real Redis and Valkey: the replies must be
-//! the same. What may differ, and how words are drawn, is in `redis_differential`. Not asked: XINFO
-//! CONSUMERS, which tells times only; and what `~` removes, which depends on how Redis holds a
-//! stream in memory.
+//! Sends random stream commands to Quorate and to real Redis and Valkey servers, and checks that
+//! the replies match.
+//!
+//! `redis_differential` generates the arguments and defines the permitted differences. The random
+//! tests do not compare `XINFO CONSUMERS`, whose reply depends on timing, or the result of
+//! approximate trimming with `~`, which depends on how Redis stores a stream in memory.
 
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};

@@ -1,4 +1,4 @@
-//! redis-cli and redis-benchmark, as everybody has them, against the leader and a follower.
+//! Tests the standard `redis-cli` and `redis-benchmark` tools against the leader and a follower.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! WAIT: how many members have what a client has written, whichever node it asks.
+//! Tests that `WAIT` counts the members that have replicated a client's writes, whichever node the
+//! client is connected to.
 
 use std::time::Duration;
 

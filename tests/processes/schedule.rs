@@ -1,4 +1,4 @@
-//! Backups on a schedule, to a directory and to a real S3 server.
+//! Tests scheduled backups to a directory and to a real S3 server.
 
 mod archive;
 pub(crate) mod coverage;

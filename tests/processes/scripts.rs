@@ -1,6 +1,8 @@
-//! Scripts of commands with the replies that Redis gives: a Quorate cluster answers
-//! the same, word for word. `QUORATE_SCRIPTS_AT=host:port` plays them against another server
-//! instead, to see whether a script is still what Redis says (its data is flushed!).
+//! Replays scripts of commands against a Quorate cluster, and checks that the replies exactly match
+//! the recorded Redis replies.
+//!
+//! To verify that a script still matches Redis, set `QUORATE_SCRIPTS_AT=host:port` to run the
+//! scripts against that server instead. This deletes all data on that server.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

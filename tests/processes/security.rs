@@ -1,4 +1,4 @@
-//! What the manual promises about files, passwords and certificates, on real nodes.
+//! Tests the manual's guarantees about file permissions, passwords and certificates on real nodes.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};

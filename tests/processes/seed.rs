@@ -1,4 +1,5 @@
-//! Chance, from one number that a failure prints and `QUORATE_TEST_SEED` brings back.
+//! Generates the tests' random numbers from one seed. A failing test prints its seed, and setting
+//! `QUORATE_TEST_SEED` to that seed repeats the same choices.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -1,6 +1,6 @@
-//! The simulator's clients, and after them the simulator's checks, for real processes: sessions
-//! that speak RESP and HTTP over real sockets on one thread, which notes when they asked and what
-//! they heard.
+//! Runs the simulator's clients against real processes, and then applies the simulator's checks to
+//! the recorded history. The clients use RESP and HTTP over real sockets, from one thread that
+//! records the time and the reply of each request.
 
 use std::cell::Cell;
 use std::rc::Rc;

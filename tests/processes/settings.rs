@@ -1,4 +1,5 @@
-//! Settings that a running node must obey at once: CONFIG SET, `quorate config` and SIGHUP.
+//! Tests that a running node immediately applies settings changed through `CONFIG SET`,
+//! `quorate config` or SIGHUP.
 
 mod cluster_wide;
 mod operator;

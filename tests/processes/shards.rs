@@ -1,4 +1,4 @@
-//! Clusters with shards. This file starts them and looks at their shards.
+//! Starts sharded clusters and inspects their shards for the tests in the submodules.
 
 pub(crate) mod backups;
 mod clients;

@@ -1,4 +1,4 @@
-//! SIGTERM: one node after the other under load, as in an upgrade.
+//! Tests graceful shutdown on SIGTERM, including a rolling restart under load as in an upgrade.
 
 use crate::cluster::Cluster;
 use crate::patience::{measured, say};

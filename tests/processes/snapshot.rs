@@ -1,4 +1,5 @@
-//! A node that was away for so long that the others' logs no longer reach back to it.
+//! Tests that a node catches up from a snapshot when the other members have already discarded the
+//! log entries that it needs.
 
 mod slow_link;
 

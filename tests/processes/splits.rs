@@ -1,4 +1,5 @@
-//! Nodes that were meant to be one cluster and are several: they say so, and grant no lock twice.
+//! Tests split-brain detection. Nodes that should form one cluster but have formed several must
+//! report the problem, and must not grant the same lock twice.
 
 use std::fs;
 

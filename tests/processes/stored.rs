@@ -1,8 +1,9 @@
-//! What a release has stored opens in every later version, whole: each archive in `tests/data/*/`,
-//! by the engine that wrote it, and restored into the other one.
+//! Tests that the current version reads all data stored by earlier releases. Each archive in
+//! `tests/data/*/` is opened with the engine that wrote it, and is also restored into the other
+//! engine.
 //!
-//! `tests/release/make_data.py` makes such a directory; its `manifest.json` says what must be
-//! found.
+//! `tests/release/make_data.py` creates the directory for a release. The directory's
+//! `manifest.json` describes the expected contents.
 
 mod case;
 mod contents;

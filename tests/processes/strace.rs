@@ -1,5 +1,5 @@
-//! strace on one thread of a running process: its system calls fail, or take their time; the others
-//! don't notice. Ends with its owner, and then all is well again.
+//! Uses strace to fail or delay the system calls of one thread in a running process, without
+//! affecting other threads. Dropping the handle stops strace and ends the fault.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};

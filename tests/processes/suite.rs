@@ -1,9 +1,11 @@
-//! Clusters of real `quorate serve` processes on loopback, killed, paused, starved of disk, cut off
-//! from power and restarted under load, and spoken to by stock clients.
+//! Tests clusters of real `quorate serve` processes on the loopback interface with unmodified
+//! clients. The tests kill, pause and restart nodes under load, fill their disks and simulate power
+//! failures.
 //!
-//! `cargo xtask test --test processes -- --test-threads=2`. A failure prints the seed and the
-//! command that repeats it, and the end of every node's log. A missing tool (redis-cli, curl, ...)
-//! is a skip that says so; with `CI=true` it is a failure, but for power loss, see there.
+//! Run the suite with `cargo xtask test --test processes -- --test-threads=2`. A failure prints the
+//! seed, a command to reproduce it, and the end of every node's log. If a tool such as `redis-cli`
+//! or `curl` is missing, the test is skipped with a message. With `CI=true` the test fails instead,
+//! unless a container may legitimately lack the requirement (see `power_loss.rs`).
 
 #![allow(
     clippy::unwrap_used,

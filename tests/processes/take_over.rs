@@ -1,4 +1,5 @@
-//! A region is lost, a learner 80 ms away takes over, and the old region comes back.
+//! Tests disaster recovery in which a region fails and a learner 80 ms away takes over as a new
+//! cluster. The old cluster must stop when its region returns.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Clients that speak TLS, as people have them, at the port that takes everything else, too.
+//! Tests standard TLS clients on the port that a node shares among all protocols, including
+//! certificate authentication and certificate rotation.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,5 @@
-//! Programs that are not ours: whether they are there, and what they say within a time.
+//! Checks whether external programs are available, and runs them with a timeout while capturing
+//! their output.
 
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};

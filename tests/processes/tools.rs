@@ -1,4 +1,5 @@
-//! The commands that ask a node find one: in a list, at either port, or in a file.
+//! Tests that `quorate` subcommands can find a node from a list of addresses, through its main or
+//! HTTP port, or from its configuration file.
 
 use std::fs;
 

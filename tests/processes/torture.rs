@@ -1,12 +1,16 @@
-//! Torture: real processes under a storm of faults drawn from a seed, the simulator's clients on
-//! all nodes, and the simulator's checks over what they heard.
+//! Tests real processes under random faults that a seed selects. The simulator's clients send
+//! requests to all nodes, and the simulator's checks verify the recorded history.
 //!
-//! An episode is a new cluster, a storm, peace, the last reads, and a verdict. While processes,
-//! wires, clocks and disks fail, operators ([`operator`]) add, remove and replace nodes, move votes
-//! and the lead; in the end the members must be those that they were told, and who is gone must
-//! stay away. CI runs a short one of three nodes and one of five; `cargo xtask torture --minutes 10
-//! --seed 7` runs one after the other. What the machine does not permit (namespaces, strace,
-//! libfaketime) is left out, and said.
+//! Each *episode* starts a new cluster, injects faults for a period (the *storm*), lets the cluster
+//! recover, reads the final values and runs the checks. While processes, network links, clocks and
+//! disks fail, operators ([`operator`]) add, remove, replace, promote and demote members, and
+//! transfer leadership. At the end, the membership must match the responses that the operators
+//! received, and removed nodes must not have rejoined.
+//!
+//! CI runs one short episode with three nodes and one with five.
+//! `cargo xtask torture --minutes 10 --seed 7` runs consecutive episodes. If the host does not
+//! support namespaces, strace or libfaketime, the test omits the corresponding faults and reports
+//! the omission.
 
 mod fault;
 mod kept;

@@ -1,4 +1,5 @@
-//! Client-side caching on real nodes: what connections hear, and the cache of redis-py.
+//! Tests client-side caching on real nodes, including the invalidation messages that connections
+//! receive and the cache of redis-py.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

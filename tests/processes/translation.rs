@@ -1,7 +1,8 @@
-//! A node behind real address translation: a network of its own, a router that translates, and
-//! everybody else.
+//! Tests a node behind real network address translation (NAT). The node runs in a private network,
+//! and other nodes and clients reach it through a router.
 //!
-//! Needs root, `ip` and `nft`; where they can't be had, a skip that says so, also in CI.
+//! The test requires root, `ip` and `nft`. If any is unavailable, the test is skipped with a
+//! message, even in CI.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};

@@ -1,5 +1,6 @@
-//! A rolling upgrade to a version that knows another cluster format, and mixtures that can't be.
-//! The other version is this one, told (in test builds alone) which formats it knows.
+//! Tests a rolling upgrade to a version that supports a newer cluster format, and the rejection of
+//! incompatible versions. The same binary plays every version, because test builds allow overriding
+//! the supported formats.
 
 use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::patience::{LONG, until};

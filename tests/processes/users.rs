@@ -1,4 +1,4 @@
-//! Users with rights of their own, on all nodes at once.
+//! Tests that ACL users and their permissions apply consistently on all nodes.
 
 mod diagnostics;
 mod logins;

@@ -1,4 +1,5 @@
-//! Wall clocks that jump by hours and drift (libfaketime); monotonic clocks stay as they are.
+//! Tests key expiry and leadership while libfaketime makes wall clocks drift or jump by hours.
+//! Monotonic clocks are not affected.
 
 use std::fs;
 use std::path::{Path, PathBuf};

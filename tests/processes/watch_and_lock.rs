@@ -1,4 +1,4 @@
-//! `quorate watch` and `quorate lock` against real nodes.
+//! Tests `quorate watch` and `quorate lock` against real nodes.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,9 @@
-//! Network namespaces: one per node and one for the clients, and a wire between them that delays,
-//! loses and cuts, each direction by itself. All packets stay between them; see `wire.py`.
+//! Creates a network namespace for each node and one for the clients, and connects them through a
+//! virtual network that can delay, drop or block packets in each direction independently. No packet
+//! leaves these namespaces (see `wire.py`).
 //!
-//! Needs root, TUN devices, python3 and `ip`; where they can't be had, a skip that says so, also in
-//! CI.
+//! The network requires root, TUN devices, `python3` and `ip`. If any is unavailable, the test is
+//! skipped with a message, even in CI.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};

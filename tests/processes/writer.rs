@@ -1,11 +1,11 @@
-//! Load: clients that write through whichever node they happen to choose, and remember of every
-//! write whether it was acknowledged, certainly not applied, or unknown; and the check of all that
-//! afterwards.
+//! Generates write load through randomly chosen nodes, and verifies the stored data afterwards.
+//! Each client records whether a write was acknowledged, definitely not applied, or has an unknown
+//! outcome.
 //!
-//! Each client has keys of its own, so it knows what a linearizable read must find: of a key
-//! written once, that value; of a key written over and over, the last acknowledged value or one
-//! whose outcome is unknown (which may take effect at any later time). All clients share one
-//! counter.
+//! Each client has its own keys, so it knows which values a linearizable read may return. A key
+//! that was written once must hold that value. A key that is overwritten repeatedly must hold
+//! either the last acknowledged value or the value of a write with an unknown outcome, which may
+//! take effect at any later time. All clients also share one counter.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Campaigns: many seeds, run in parallel, and a summary of them.
+//! Runs a campaign, which simulates many seeds in parallel, and summarizes the results.
 
 use std::collections::BTreeMap;
 use std::fmt;

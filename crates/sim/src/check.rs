@@ -1,13 +1,16 @@
-//! The checks: one file per property. Most of them look only at the clients' history. [`election`],
-//! [`log_matching`], [`completeness`] and [`machine`] judge how the promises are kept; for that,
-//! members report what they do. [`whole`] looks at what members report about their disks.
-//! [`lifetime`] needs a run in which all clocks were right. [`bootstrap`], [`following`],
-//! [`ownership`], [`removals`] and [`splits`] are about shards.
+//! Checks the properties that a simulated cluster must satisfy, with one module per property.
 //!
-//! [`witness`] and [`linearizable`] are the strongest. The first judges keys that live as long as
-//! the run, when replies contain a place in the order of writes. The second searches for an order,
-//! for keys with short histories. These two imply the others. But the others are easier to read
-//! when they fail, and they also check what these two must leave undecided.
+//! Most checks read only the history of client operations. [`election`], [`log_matching`],
+//! [`completeness`] and [`machine`] check Raft's invariants, using events that the members report.
+//! [`whole`] checks the members' reports of disk corruption. [`lifetime`] applies only to runs
+//! without clock faults. [`bootstrap`], [`following`], [`ownership`], [`removals`] and [`splits`]
+//! check sharded clusters.
+//!
+//! [`witness`] and [`linearizable`] are the strongest checks. [`witness`] covers keys that are used
+//! throughout the run, provided that replies reveal the order of writes. [`linearizable`] searches
+//! for a valid order, and covers keys with short histories. These two imply the other history
+//! checks, but the others produce more readable failures and also cover cases that these two leave
+//! undecided.
 
 pub mod bootstrap;
 pub mod completeness;

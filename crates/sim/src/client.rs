@@ -1,9 +1,9 @@
-//! Clients: sessions that send requests, note when they sent them and what was answered, and never
-//! guess.
+//! Implements the simulated clients, which send requests and record the times and replies without
+//! guessing any outcome.
 //!
-//! When a connection breaks, every operation without an answer is *unknown*. The same holds when a
-//! client stops waiting. Only `-TRYAGAIN`, `-CLUSTERDOWN` and similar errors say that nothing was
-//! changed.
+//! When a connection breaks or a client times out, every unanswered operation has an *unknown*
+//! outcome. Only errors such as `-TRYAGAIN` and `-CLUSTERDOWN` prove that an operation changed
+//! nothing.
 
 pub mod connection;
 pub mod operator;

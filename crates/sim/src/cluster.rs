@@ -1,4 +1,5 @@
-//! The cluster: which hosts are nodes, and the settings for the program of a node.
+//! Sets up the simulated cluster: it decides which hosts run nodes, and supplies the settings that
+//! each node starts with.
 
 use std::fmt;
 use std::path::PathBuf;

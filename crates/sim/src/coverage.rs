@@ -1,4 +1,5 @@
-//! Coverage: a fault that never happened and a branch that was never taken prove nothing.
+//! Reports the faults and code paths that a campaign should have exercised but did not, because a
+//! passing campaign proves nothing about them.
 
 use crate::campaign::Summary;
 use crate::fault::{FaultKind, Moment};

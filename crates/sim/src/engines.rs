@@ -1,11 +1,11 @@
-//! Engines on simulated disks, used instead of the disk engine: the simulator can't damage that
-//! engine's files, because they do not go through its disk.
+//! Provides a substitute for the disk engine that stores its files on simulated disks. The real
+//! disk engine bypasses the simulated disk, so the simulator cannot corrupt its files.
 //!
-//! The *node* does the same with any engine that waits for its disk: it handles cold keys, work on
-//! other threads, and states that are flushed, sealed, lost, damaged, sent and installed. The files
-//! on the disk are similar, but simpler: a state in blocks with a checksum each, a mark that the
-//! state is complete, and a note of damage that was found, which the next start reads. Everything
-//! that a running node reads of them is checked, and damage is reported.
+//! The node runs the same code for any engine that waits for disk I/O: it handles uncached keys,
+//! background work, and states that are flushed, sealed, lost, corrupted, sent and installed. The
+//! substitute's files are simpler than the real ones. They hold a state in checksummed blocks, a
+//! marker that the state is complete, and a record of detected corruption for the next start. The
+//! engine verifies everything that it reads from these files, and reports corruption.
 
 mod engine;
 mod state;

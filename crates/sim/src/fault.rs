@@ -1,7 +1,7 @@
-//! Faults: what the world does to a cluster.
+//! Defines the faults that the simulator injects into a cluster.
 //!
-//! This crate's `README.md` explains why the cluster must survive each of them.
-//! Each seed chooses which kinds it uses, how often and how long: a few kinds in quick succession
+//! This crate's `README.md` explains why the cluster must survive each fault. Each seed selects the
+//! kinds of faults, their frequency and their duration, because a few kinds in quick succession
 //! find more bugs than all kinds in every run.
 
 pub mod act;

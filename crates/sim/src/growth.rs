@@ -1,4 +1,5 @@
-//! Whether a cluster grows, and the way of one that grows to a goal.
+//! Defines whether a simulated cluster grows, and chooses the next join, balance or split that
+//! brings the cluster closer to its target size.
 
 use std::time::Duration;
 

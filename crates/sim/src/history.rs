@@ -1,4 +1,5 @@
-//! What the clients have sent and received. The checks accept no other evidence.
+//! Records the requests that clients sent and the replies that they received. The checks of
+//! client-visible behaviour use this history as their evidence.
 
 use std::fmt;
 use std::rc::Rc;

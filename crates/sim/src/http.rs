@@ -1,4 +1,4 @@
-//! The part of HTTP/1.1 that the simulated clients need: encoding requests and reading responses.
+//! Encodes requests and parses responses for the subset of HTTP/1.1 that the simulated clients use.
 
 use crate::resp::Malformed;
 

@@ -1,20 +1,21 @@
-//! The simulator: a whole cluster on one thread, from one seed.
+//! Simulates a whole cluster on one thread, deterministically from one seed.
 //!
-//! - [`world`]: simulated machines, with clocks, disks, a network and random numbers. It knows
-//!   nothing about clusters.
-//! - [`cluster`]: which machines are nodes, and the settings for a node's program.
-//! - [`member`]: the real node as such a program. This is the only place where the product is used.
-//! - [`engines`]: engines on simulated disks, which replace the disk engine.
-//! - [`shards`]: where keys are, in a cluster with shards.
-//! - [`growth`]: whether the cluster grows, and to which size.
-//! - [`client`], [`history`]: what clients do, and the answers that they get.
-//! - [`fault`]: the faults, and why the cluster must survive them.
-//! - [`check`]: the checks, one file per property.
-//! - [`observe`]: what members report to the checks.
-//! - [`setup`], [`mod@run`]: the settings of one seed, and one run of all this.
-//! - [`campaign`], [`mod@shrink`], [`coverage`]: running many seeds, making failing ones small, and
-//!   checking that nothing was left out.
-//! - [`toy`]: small programs, right and wrong, which replace the node to test the simulator itself.
+//! - [`world`] simulates hosts with clocks, disks, a network and random numbers. It knows nothing
+//!   about clusters.
+//! - [`cluster`] decides which hosts run nodes, and supplies the settings of each node.
+//! - [`member`] runs the real node on a simulated host.
+//! - [`engines`] replaces the disk engine with an engine that uses simulated disks.
+//! - [`shards`] relates keys to slots and shards.
+//! - [`growth`] defines whether the cluster grows, and to which size.
+//! - [`client`] sends requests, and [`history`] records them with their replies.
+//! - [`fault`] plans and injects faults.
+//! - [`check`] checks the results, with one module per property.
+//! - [`observe`] passes the members' internal events to the checks.
+//! - [`setup`] derives the settings from a seed, and [`mod@run`] runs one simulation.
+//! - [`campaign`] runs many seeds, [`mod@shrink`] minimizes failing runs, and [`coverage`] reports
+//!   the faults and code paths that were never exercised.
+//! - [`toy`] replaces the node with small correct or defective servers, to test the simulator
+//!   itself.
 
 pub mod campaign;
 pub mod check;

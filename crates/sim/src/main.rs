@@ -1,4 +1,5 @@
-//! The binary: runs seeds, and prints the command that repeats each failing one.
+//! Implements the simulator's command line, which runs seeds and prints a command to reproduce each
+//! failure.
 
 use std::io::{self, Write};
 use std::process::ExitCode;

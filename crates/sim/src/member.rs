@@ -1,8 +1,7 @@
-//! The real node in the simulated world. This is the only place where the product's crates are
-//! used.
+//! Runs the real node as a process in the simulated world.
 //!
-//! It runs the same [`Server`] as the binary. There is another port for an operator's orders, which
-//! are no HTTP requests here.
+//! The process runs the same [`Server`] as the `quorate` binary. The simulated operator's requests
+//! arrive on a separate port and do not use HTTP.
 
 mod process;
 

@@ -1,4 +1,4 @@
-//! Observation: members report what they do, and the checks look at it at once.
+//! Receives the internal events that members report, and checks each event immediately.
 
 mod seat;
 mod standing;

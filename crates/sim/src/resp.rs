@@ -1,5 +1,5 @@
-//! The part of the Redis protocol that a client and a toy need: encoding requests and reading
-//! frames.
+//! Encodes and parses the subset of the Redis protocol that the simulated clients and the toy
+//! server use.
 
 /// A frame.
 #[derive(Clone, Debug, PartialEq, Eq)]

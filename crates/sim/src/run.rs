@@ -1,5 +1,6 @@
-//! One seed's run: a calm beginning, a time with faults ("storm"), then peace, in which the cluster
-//! must serve again.
+//! Runs the simulation for one seed. A run starts without faults, continues with a period of faults
+//! (the *storm*), and ends with a fault-free period (*peace*) in which the cluster must serve
+//! clients again.
 
 mod growing;
 

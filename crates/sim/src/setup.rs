@@ -1,4 +1,4 @@
-//! The settings of a run, and how a seed draws them.
+//! Defines the settings of a run, and derives them from the seed.
 
 use std::fmt;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! Where keys are, in a cluster with shards.
+//! Provides hash tags that place test keys in specific shards, and determines the database and slot
+//! of a key.
 
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::slot::slot;

@@ -1,8 +1,9 @@
-//! Shrinking: tries fewer faults, sessions and nodes, a shorter storm and fewer acts, as long as
-//! the same promise is still broken.
+//! Minimizes a failing run. It removes faults, fault steps, sessions and nodes, and shortens the
+//! fault period, as long as the run still violates the same property.
 //!
-//! After Zeller and Hildebrandt (*Simplifying and isolating failure-inducing input*, 2002), but
-//! greedy: large parts first. The result is described in a form that can be run again.
+//! The method is a greedy variant of delta debugging that removes large parts first (Zeller and
+//! Hildebrandt, *Simplifying and isolating failure-inducing input*, 2002). The result is printed in
+//! a form that can be passed to the simulator again.
 
 use std::fmt::Write as _;
 use std::time::Duration;

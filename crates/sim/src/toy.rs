@@ -1,5 +1,6 @@
-//! A toy that replaces the node: one server, and two proxies that pass connections on to it. It
-//! tests the simulator: the right toy must pass, and the error of each wrong one must be found.
+//! Implements a toy store, with one server and two proxies, that replaces the real nodes to test
+//! the simulator itself. The correct variant must pass, and the checks must detect the defect in
+//! every other variant.
 
 mod proxy;
 mod server;

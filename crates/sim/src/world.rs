@@ -1,10 +1,10 @@
-//! The world: simulated machines on one thread, from one seed, with their own time.
+//! Simulates hosts on one thread and in virtual time, deterministically from one seed.
 //!
-//! A [`World`] has hosts. A host runs at most one process at a time, and a process sees only its
-//! [`Env`]. Events happen in order of their time; among tasks that are ready at the same time, the
-//! seed chooses. The world does not know what a process does. Actions on a process (kill, pause,
-//! cut and so on) happen between two steps, never in the middle of a poll. The only exception is a
-//! power failure at a chosen disk operation.
+//! Each host in a [`World`] runs at most one process at a time, and a process can access only its
+//! [`Env`]. Events run in time order, and the seed chooses among tasks that are ready at the same
+//! time. The world does not know what a process does. Faults such as kills, pauses and partitions
+//! take effect between two steps, never during a poll. The only exception is a power failure at a
+//! chosen disk operation.
 
 mod clock;
 pub mod disk;

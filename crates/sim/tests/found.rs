@@ -1,4 +1,5 @@
-//! Bugs that seeds have found, as tests of the crates that had them, on a simulated machine.
+//! Contains regression tests for bugs that the simulator found. Each test runs the affected crate
+//! directly on a simulated host.
 
 use std::cell::RefCell;
 use std::io::IoSlice;

@@ -1,5 +1,5 @@
-//! Real nodes in the simulator, with enough seeds to see that they work there; CI runs many more
-//! with the binary.
+//! Runs real nodes in the simulator with a few seeds, as a smoke test. CI runs many more seeds with
+//! the simulator's binary.
 
 use quorate_sim::campaign::Campaign;
 use quorate_sim::engines::Engines;

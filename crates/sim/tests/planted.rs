@@ -1,10 +1,12 @@
-//! Every planted bug is found within a given number of seeds, by a check of the promise that it
-//! breaks. Without the bug, the same seed passes.
+//! Tests that the simulator detects deliberately injected (*planted*) bugs. The check of the
+//! property that a bug violates must find the bug within a given number of seeds, and the same seed
+//! must pass without the bug.
 //!
-//! Each run of these tests searches for the bugs that many seeds find; `cargo xtask planted`
-//! searches for all. `PLANTED=ReplyBeforeFsync cargo xtask planted` searches for only one of them,
-//! and reports every seed that finds it. With `SEED=7` it also prints the trace of that seed.
-//! Several names with commas are each searched for until the first seed.
+//! By default, these tests search only for the bugs that many seeds expose. `cargo xtask planted`
+//! searches for all bugs. `PLANTED=ReplyBeforeFsync cargo xtask planted` searches for one bug and
+//! reports every seed that exposes it, and adding `SEED=7` also prints that seed's trace. If
+//! `PLANTED` lists several comma-separated names, each search stops at the first seed that exposes
+//! the bug.
 #![allow(clippy::print_stdout, reason = "what was found is what the tests tell")]
 
 use std::collections::{BTreeMap, BTreeSet};

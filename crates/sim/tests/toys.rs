@@ -1,5 +1,5 @@
-//! Tests of the simulator itself, with toys: the right one passes, the error of each wrong one is
-//! found, and every run can be repeated.
+//! Tests the simulator itself with toy servers. The correct server must pass, the defect in every
+//! other server must be detected, and every run must be reproducible.
 
 use std::collections::BTreeSet;
 

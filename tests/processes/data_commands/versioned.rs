@@ -1,4 +1,4 @@
-//! The commands on keys with `--versioned`.
+//! Tests the `quorate` subcommands that read and write keys when they are run with `--versioned`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;

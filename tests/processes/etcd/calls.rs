@@ -1,4 +1,4 @@
-//! Keys, leases, members and refusals over gRPC.
+//! Tests etcd's gRPC calls for keys, leases and members, including their error responses.
 
 use quorate_etcd::messages::{
     AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, Compare, CompareTarget, Done, Empty,

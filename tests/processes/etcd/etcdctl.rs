@@ -1,4 +1,4 @@
-//! Debian's `etcdctl`, as operators' scripts call it.
+//! Runs Debian's `etcdctl` against a test cluster in the way that operators' scripts do.
 
 use crate::patience::LONG;
 use crate::tool::{self, Said};

@@ -1,4 +1,4 @@
-//! The JSON gateway, with the requests that Patroni and etcd3gw send.
+//! Tests etcd's JSON gateway with the requests that Patroni and etcd3gw send.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

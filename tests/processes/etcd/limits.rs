@@ -1,4 +1,5 @@
-//! Requests beyond the limits get a clear refusal, and their connection goes on.
+//! Tests that etcd requests that exceed a limit are rejected with a clear error, and that their
+//! connection remains usable.
 
 use bytes::Bytes;
 use quorate_api::limits::{

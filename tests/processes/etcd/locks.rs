@@ -1,4 +1,4 @@
-//! The services Lock and Election.
+//! Tests etcd's Lock and Election services.
 
 use bytes::Bytes;
 use quorate_etcd::messages::{

@@ -1,4 +1,4 @@
-//! What operators' scripts, probes and alerts ask of etcd.
+//! Tests the etcd features that operators' scripts, health probes and alerts depend on.
 
 use std::fs;
 use std::process::{Command, Stdio};

@@ -1,4 +1,5 @@
-//! Users and roles as etcd's installers make them, and what they mean for the other protocols.
+//! Tests users and roles that are created in the way that etcd installers create them, and their
+//! effect on clients of the other protocols.
 
 use std::io::Write as _;
 

@@ -1,4 +1,5 @@
-//! Our users with etcd's clients: tokens, certificates, rights and the audit log.
+//! Tests how Quorate's users work with etcd clients, including token and certificate
+//! authentication, permissions and the audit log.
 
 use std::io::Write as _;
 use std::path::Path;

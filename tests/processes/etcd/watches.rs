@@ -1,4 +1,4 @@
-//! Watchers over gRPC.
+//! Tests etcd watch streams over gRPC, including slow readers, leader failure and node shutdown.
 
 use quorate_etcd::messages::{
     CompactionRequest, DeleteRangeRequest, Done, Empty, EventType, Filter, WatchCancelRequest,

@@ -1,5 +1,5 @@
-//! kill -9 at every disk operation of `quorate recover` and `quorate backup restore`: begun again,
-//! they come to their end, and the node has everything.
+//! Kills `quorate recover` and `quorate backup restore` at their disk operations, and tests that
+//! running the command again succeeds without losing data.
 
 use std::collections::BTreeMap;
 use std::fs;

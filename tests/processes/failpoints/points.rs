@@ -1,4 +1,5 @@
-//! Where a node can die, and whether all of that was walked.
+//! Lists all failpoints at which a node can be killed, and checks that the scenarios reach exactly
+//! these failpoints.
 
 use std::collections::BTreeMap;
 

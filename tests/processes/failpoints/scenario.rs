@@ -1,4 +1,5 @@
-//! What a node goes through, and may die in the middle of.
+//! Defines the scenarios, such as a bootstrap or a restart, during which the failpoint tests kill a
+//! node.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! A node on its way through a scenario: what it is told to do, and what it must not lose.
+//! Drives a node through a failpoint scenario, and tracks the acknowledged writes that must survive
+//! the crash.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! Answers at the limit of JSON: none takes memory before it is measured.
+//! Tests large JSON responses. A node must reject a response that exceeds the size limit before
+//! allocating memory for it.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Keys of a backup go back into a cluster that has clients.
+//! Tests importing keys from a Quorate backup into a cluster that is serving clients.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};

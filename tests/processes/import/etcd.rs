@@ -1,4 +1,4 @@
-//! `quorate import` from Debian's etcd.
+//! Tests `quorate import` from a real etcd server, as packaged by Debian.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! From RDB files and AOF directories.
+//! Tests `quorate import` from RDB files and AOF directories.
 
 use std::collections::BTreeMap;
 use std::fs;

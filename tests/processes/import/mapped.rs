@@ -1,4 +1,5 @@
-//! Imports that select keys, give them other names and databases, or share the cluster.
+//! Tests imports that filter keys, map them to other names or databases, or add them to a cluster
+//! that holds other data.
 
 use redis::Value;
 

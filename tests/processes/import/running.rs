@@ -1,4 +1,5 @@
-//! From servers that run, and go on being written.
+//! Tests `quorate import` from running servers that continue to receive writes, including the final
+//! cutover.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! Real servers to import from, and their contents as any client sees them.
+//! Starts real Redis and Valkey servers as import sources, and compares their contents with a
+//! cluster by using ordinary client commands.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

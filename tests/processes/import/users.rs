@@ -1,4 +1,4 @@
-//! Users, from a server and from its files.
+//! Tests importing ACL users from a running server and from its files.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! What an import and `--check` say is true: of all that applications read, and of every write that
-//! a source passes on.
+//! Tests that the results reported by `quorate import` and its `--check` option are accurate, both
+//! for all data that applications can read and for every write that a source replicates.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,6 @@
-//! A random operator for backups. While a client writes, every acknowledged write must become
-//! restorable, or an alarm must report that it is not. No backup may be removed before its time.
+//! Tests backups under random administrative operations while a client writes. Every acknowledged
+//! write must become restorable, or an alarm must report that it is not. No backup may be deleted
+//! before its retention period ends.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The keyspace events of a server, command by command.
+//! Collects the keyspace events that a server emits for each command.
 
 use super::{Client, Reply};
 

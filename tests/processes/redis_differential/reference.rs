@@ -1,4 +1,5 @@
-//! The servers whose replies are the reference: Redis 8.8 and Valkey 9.1, or later ones.
+//! Starts the reference servers for differential tests: Redis 8.8 and Valkey 9.1, or later
+//! versions.
 
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,5 @@
-//! The archive: a mistake is found in it, and the state before it is restored.
+//! Tests point-in-time recovery: finding an accidental write in the log archive and restoring the
+//! state before that write.
 
 use std::fs;
 use std::path::Path;

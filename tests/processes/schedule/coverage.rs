@@ -1,4 +1,5 @@
-//! Groups whose members do not have the backup settings.
+//! Tests that the cluster raises alarms when a Raft group is not backed up or archived because its
+//! members are missing the backup settings.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! Backups with a key: what is stored, who can read it, and how keys change.
+//! Tests encrypted backups, including the stored format, which encryption keys can open a backup,
+//! and key rotation.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

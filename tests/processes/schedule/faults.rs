@@ -1,4 +1,5 @@
-//! Scheduled backups when files, settings, mounts and clocks are not what the record expects.
+//! Tests scheduled backups when files, settings, mounts or clocks no longer agree with the
+//! cluster's record of its backups.
 
 use std::fs;
 use std::path::Path;

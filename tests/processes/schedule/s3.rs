@@ -1,4 +1,5 @@
-//! A real S3 server on loopback, which checks signatures, and a proxy that holds requests back.
+//! Runs a real S3 server on the loopback interface, which verifies request signatures, and provides
+//! a proxy that can stall selected requests.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};

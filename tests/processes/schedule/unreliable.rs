@@ -1,4 +1,5 @@
-//! Backups to a real S3 server, behind a proxy that damages, refuses, drops and stalls.
+//! Tests backups to a real S3 server through a proxy that corrupts, rejects, drops and stalls
+//! requests.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,5 @@
-//! Backups stay usable after a flush, an earlier restore, a move, or the loss of one file.
+//! Tests that backups remain usable after a database flush, an earlier restore, a change of the
+//! backup location, or the loss of one file.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! Values set for all members reach absent and new members, and a join never lowers the memory
-//! limit.
+//! Tests that cluster-wide settings reach members that were down or that join later, and that a
+//! joining node never lowers the cluster's memory limit.
 
 use std::fs;
 

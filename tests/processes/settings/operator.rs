@@ -1,4 +1,4 @@
-//! A random operator changes settings and members while nodes crash and clients write. Afterwards,
+//! Tests random changes to settings and membership while nodes crash and clients write. Afterwards,
 //! every member must have the expected settings and every acknowledged write.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Backups, the archive and recoveries of clusters with shards. With four shards, the keys `b`,
-//! `bar`, `foo` and `a` are in the shards 1 to 4.
+//! Tests backups, the log archive and disaster recovery in sharded clusters. With four shards, the
+//! keys `b`, `bar`, `foo` and `a` belong to shards 1 to 4, respectively.
 
 mod splits;
 

@@ -1,4 +1,4 @@
-//! What clients see of a cluster with four shards.
+//! Tests the behaviour that Redis and HTTP clients observe in a cluster with four shards.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, TryRecvError};

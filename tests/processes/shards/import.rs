@@ -1,4 +1,4 @@
-//! `quorate import` into a cluster with shards, and `quorate export` out of it.
+//! Tests `quorate import` into a sharded cluster and `quorate export` from it.
 
 use rustix::process::Signal;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The machines of a cluster with shards: how they start, fail, come and go.
+//! Tests how the nodes of a sharded cluster bootstrap, fail, join and leave.
 
 use std::fs;
 

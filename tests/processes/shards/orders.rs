@@ -1,4 +1,5 @@
-//! The commands that split shards and spread them, as an operator runs them.
+//! Tests the `quorate` commands with which an operator splits shards and balances them across
+//! nodes.
 
 use super::wait_for_members;
 use crate::cluster::{Cluster, JoinMode};

@@ -1,4 +1,4 @@
-//! What an operator sees of shards: status, doctor, metrics, alarms, events and logs.
+//! Tests how shards are reported in `status`, `doctor`, metrics, alarms, events and logs.
 
 use std::fs;
 use std::thread;

@@ -1,4 +1,4 @@
-//! A proxy in front of a node that carries only so many bytes a second on each connection.
+//! Implements a proxy that limits the bandwidth of each connection to a node.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,4 +1,5 @@
-//! One archive of an older version's directories, unpacked, and what its manifest says of it.
+//! Unpacks one archive of an earlier release's data directories, and reads the archive's
+//! description from the manifest.
 
 use std::fmt;
 use std::fs;

@@ -1,5 +1,5 @@
-//! Everything that a store holds, as a manifest has it and as a node answers: each key of each
-//! database with its length, hash, encoding, deadline and revision.
+//! Compares the contents of a node with a manifest. The comparison covers the length, hash,
+//! encoding, expiry time and revision of every key in every database.
 
 use std::collections::BTreeMap;
 

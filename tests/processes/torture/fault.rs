@@ -1,4 +1,4 @@
-//! What happens in a storm, and what ends it.
+//! Defines the faults that the torture test injects, and the actions that end them.
 
 /// What happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

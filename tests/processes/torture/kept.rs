@@ -1,4 +1,4 @@
-//! Keys with a long time to live, which no clock may shorten.
+//! Writes keys with a long TTL, and checks that clock faults do not shorten the TTL.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! The nemesis: draws what happens in a storm, does it, ends it, and looks after processes as a
-//! supervisor would.
+//! Implements the torture test's nemesis, which selects, injects and ends random faults, and
+//! restarts nodes as a process supervisor would.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,9 +1,10 @@
-//! The operator of a storm: changes the members over HTTP as a person with a shell would, one order
-//! after the other.
+//! Implements the torture test's operator, which changes the membership over HTTP, one operation at
+//! a time.
 //!
-//! An order is repeated, at any member, until its outcome is certain: so whenever no order is under
-//! way it is known who is a member. Where votes are is known as long as no order to give or take
-//! one was in doubt: such an order may still take effect after a later one.
+//! The operator retries an operation on any member until its outcome is certain, so the membership
+//! is known whenever no operation is in progress. The set of voters is known only as long as no
+//! promotion or demotion has had an unknown outcome, because such a request may still take effect
+//! after a later one.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,5 @@
-//! The roster of a storm: who is a member and who has a vote, by nothing but what the operator was
-//! told.
+//! Tracks the expected members and voters during a torture test, based only on the responses that
+//! the operators received.
 
 use super::operator::{Order, Verdict};
 use crate::cluster::Status;

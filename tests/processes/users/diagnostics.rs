@@ -1,4 +1,5 @@
-//! What one command hides from a user is hidden by the diagnostics, too.
+//! Tests that diagnostic commands do not reveal information that a user's permissions hide in other
+//! commands.
 
 use redis::{Connection, Value};
 

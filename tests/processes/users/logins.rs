@@ -1,4 +1,4 @@
-//! One table of logins, against all three protocols.
+//! Tests that the Redis, HTTP and etcd protocols accept and reject the same credentials.
 
 use serde_json::json;
 

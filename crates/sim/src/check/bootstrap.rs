@@ -1,6 +1,8 @@
-//! A shard is bootstrapped once (`docs/decisions/0070`). Otherwise a member would vote with an
-//! empty log, or begin the shard anew. So a member that starts without a number never gets one that
-//! was used before.
+//! Checks that each shard is bootstrapped only once (`docs/decisions/0070`).
+//!
+//! A second bootstrap would let a member vote with an empty log, or recreate the shard without its
+//! data. A member that starts without a node ID must therefore never receive an ID that was already
+//! used in its group.
 
 use std::collections::BTreeSet;
 

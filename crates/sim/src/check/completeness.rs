@@ -1,5 +1,5 @@
-//! Leader completeness (Raft, figure 3): every later leader has all entries that were committed in
-//! a term.
+//! Checks leader completeness (Raft, figure 3): an entry that was committed in a term is in the log
+//! of every leader of a later term.
 
 use std::collections::BTreeMap;
 

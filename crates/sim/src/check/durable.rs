@@ -1,8 +1,9 @@
-//! Durability: every acknowledged value is there at the end, unless something later has replaced
-//! it.
+//! Checks durability: every acknowledged value still exists at the end of the run, unless a later
+//! operation has replaced it.
 //!
-//! This is judged by the reads after all faults have ended. (`promises.md`, *Writes: durable*; the
-//! D of Haerder and Reuter, *Principles of transaction-oriented database recovery*, 1983.)
+//! The check uses the final reads, which run after all faults have ended. See
+//! `docs/concepts/promises.md`, and Haerder and Reuter, *Principles of transaction-oriented
+//! database recovery*, 1983.
 
 use super::violation::Violation;
 use super::writers::Writers;

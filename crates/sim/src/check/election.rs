@@ -1,6 +1,8 @@
-//! Election safety (Ongaro and Ousterhout, *In search of an understandable consensus algorithm*,
-//! 2014, figure 3): at most one leader in a term. That depends on another rule, which is checked
-//! too: a member votes only once in a term, even if it crashes (section 5.2).
+//! Checks election safety: each term has at most one leader (Ongaro and Ousterhout, *In search of
+//! an understandable consensus algorithm*, 2014, figure 3).
+//!
+//! Election safety requires that a member votes only once per term, even across crashes, so this
+//! module checks that rule (section 5.2) too.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,8 @@
-//! Times to live: an expired key does not come back, whichever node leads, and whatever the clocks
-//! say.
+//! Checks that an expired key never reappears, regardless of leader changes and clock faults.
 //!
-//! ("Time to live" in `docs/reference/guarantees.md`. A read that finds nothing shows that the
-//! key's time has passed, and time does not go back. After Gray and Cheriton, *Leases*, 1989, where
-//! a lease ends by the clock of the machine that granted it.)
+//! A read that finds the key missing proves that its TTL has elapsed, and the cluster's time never
+//! moves backwards ("Time to live" in `docs/reference/guarantees.md`). The rule follows Gray and
+//! Cheriton, *Leases*, 1989, where a lease expires by the clock of the server that granted it.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
-//! After the faults, the shards follow the root (`docs/reference/shards.md`).
+//! Checks that, after the faults have ended, every shard matches the configuration in the root
+//! group (`docs/reference/shards.md`).
 //!
-//! | property | promise |
+//! | property | guarantee |
 //! | --- | --- |
-//! | `shard votes` | each shard has the root's members, and the same ones vote. With a placement it has those of that, and no move is left |
-//! | `copies` | each shard has the root's users, functions and settings |
-//! | `leads` | no voter of a shard leads two shards less than its leader, within the zone that the policy prefers |
+//! | `shard votes` | Each shard has the members and voters that its placement specifies, or the same as the root group if there is no placement. No move is unfinished. |
+//! | `copies` | Each shard has the same users, functions and settings as the root group. |
+//! | `leads` | Within the policy's preferred zone, a shard's leader leads at most one shard more than any other voter of that shard. |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

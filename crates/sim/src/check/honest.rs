@@ -1,7 +1,8 @@
-//! Honesty: a write that was "not applied" is never seen, and neither is a value that nobody wrote.
+//! Checks that no client reads a value that was never written, or a value whose write was reported
+//! as "not applied".
 //!
-//! (`promises.md`, *honest about doubt*; a value of a refused write is an aborted read, G1a in
-//! Adya, *Weak consistency*, 1999.)
+//! See `docs/concepts/promises.md`. Reading the value of a rejected write is an aborted read (G1a
+//! in Adya, *Weak consistency*, 1999).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! What the checks have found in a history, and how much of it they could decide.
+//! Defines the result of checking a history: the violations found, and how much of the history the
+//! checks could decide.
 
 use super::violation::Violation;
 

@@ -1,10 +1,9 @@
-//! Times to live when no clock was wrong: a key exists until its time is over, and no longer.
+//! Checks that, in a run without clock faults, a key exists until its TTL elapses and no longer.
 //!
-//! When clocks jump, drift or stand still, timestamps can be wrong by as much as the clocks
-//! disagree. When no clock did, the leader's timestamp is the true time, whichever node leads. So
-//! if a key was set between two moments, it expires between these two moments plus its time to
-//! live, exact to the millisecond. ("Time to live" in `docs/reference/guarantees.md`; the
-//! difference between clocks mentioned there is zero here.)
+//! When clocks jump, drift or stop, timestamps can be wrong by as much as the clocks disagree.
+//! Without such faults, every leader's timestamp is the true time. A key that was set between `t1`
+//! and `t2` must then expire between `t1 + TTL` and `t2 + TTL`, to the millisecond. This is the
+//! guarantee "Time to live" in `docs/reference/guarantees.md`, with a clock skew of zero.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,18 +1,19 @@
-//! Linearizability, after Wing & Gong with Lowe's memory (*Testing for linearizability*, 2017).
+//! Checks linearizability by searching for a valid order of operations. It uses the algorithm of
+//! Wing and Gong with Lowe's memoization (*Testing for linearizability*, 2017).
 //!
-//! The search puts the operations in an order, one by one. The next one may be any operation that
-//! was called before the first open return. When none fits, the search takes the last one back. A
-//! combination that was tried before (the same set of operations in any order, with the same state)
-//! is not tried again.
+//! The search appends one operation at a time to the order. A candidate is any operation that was
+//! called before the earliest return among the remaining operations. If no candidate fits, the
+//! search backtracks. It never revisits the same set of ordered operations with the same state.
 //!
-//! An operation with an unknown outcome may take effect at any moment after its call, or never. So
-//! it has no return, and the search ends when all *known* operations are placed. An operation that
-//! was not applied is left out. If its effect is seen all the same, a read has a value that nobody
-//! wrote. Keys that are never used together are judged separately.
+//! An operation with an unknown outcome may take effect at any time after its call, or never. It
+//! therefore has no return, and the search ends when all operations with *known* outcomes are
+//! ordered. An operation that was reported as not applied is omitted, so a read of its effect
+//! appears as a read of a value that was never written. Keys that are never used together are
+//! checked separately.
 //!
-//! Clients send several commands at once, so the operations of one connection overlap. Nevertheless
-//! they must take effect in the order in which they were sent. Only reads without a write between
-//! them may change places (`docs/decisions/0004`).
+//! Clients pipeline commands, so the operations of one connection overlap. They must still take
+//! effect in the order in which they were sent. Only reads with no write between them may be
+//! reordered (`docs/decisions/0004`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

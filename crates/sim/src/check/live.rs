@@ -1,9 +1,10 @@
-//! Liveness: once all faults have ended, every node serves clients again, and an operator's orders
-//! are carried out.
+//! Checks liveness: after all faults have ended, every node serves clients again and every
+//! administrative operation completes.
 //!
 //! No finite run can disprove that something happens *eventually* (Alpern and Schneider, *Defining
-//! liveness*, 1985). So it must happen within a time limit, which begins [`AFTER_PEACE`]. Before
-//! that, the effects of the faults (a lost connection, a client that waits) may still run out.
+//! liveness*, 1985), so the check sets a time limit. The limit starts after the delay
+//! [`AFTER_PEACE`], which lets the remaining effects of the faults, such as lost connections and
+//! waiting clients, subside.
 
 use std::time::Duration;
 

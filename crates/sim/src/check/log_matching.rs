@@ -1,6 +1,8 @@
-//! Log matching (Raft, figure 3): two entries with the same index and term have the same content,
-//! and so do all entries before them. The second part follows if both also name the same previous
-//! term.
+//! Checks log matching (Raft, figure 3): if two entries have the same index and term, they have the
+//! same content, and so do all preceding entries.
+//!
+//! The check compares the content and the term of the previous entry. The equality of all preceding
+//! entries follows by induction.
 
 use std::collections::BTreeMap;
 

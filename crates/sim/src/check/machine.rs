@@ -1,9 +1,9 @@
-//! State machine safety (Raft, figure 3): at each index all members apply the same entry and have
-//! the same state.
+//! Checks state machine safety (Raft, figure 3): at each index, all members apply the same entry
+//! and reach the same state.
 //!
-//! The node's own digest of changes is compared at every index. A hash over all records is needed,
-//! too. It is compared at every 16th index (in one seed of 20 at every index), and whenever a
-//! snapshot replaces the state.
+//! The members' own digests of their changes are compared at every index. Because the digest alone
+//! is insufficient, a hash of all records is also compared at every 16th index (at every index for
+//! one seed in 20), and whenever a snapshot replaces the state.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The answers of a single server that does one thing at a time.
+//! Models a single server that executes commands sequentially. The model supplies the expected
+//! replies for the linearizability check.
 
 use std::rc::Rc;
 

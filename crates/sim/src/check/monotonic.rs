@@ -1,10 +1,10 @@
-//! Monotonic reads, and reads of one's own writes: no session sees a state that is older than what
-//! it has already seen or done. If it reads only what its node has, this holds for each connection.
-//! (Terry et al., *Session guarantees for weakly consistent replicated data*, 1994.)
+//! Checks monotonic reads and read-your-writes: a session never sees a state older than one that it
+//! has already read or written. For a session with stale reads, the guarantee applies per
+//! connection. See Terry et al., *Session guarantees for weakly consistent replicated data*, 1994.
 //!
-//! No other check tests how old a stale read may be. For one key, the order of its writes tells
-//! which value is older. An absent key is the oldest state, unless a deletion or a time to live
-//! explains it. Between keys, revisions tell the order, see [`revisions`].
+//! No other check limits the age of a stale read. For a single key, the order of writes determines
+//! which value is older. A missing key counts as the oldest state, unless a deletion or a TTL
+//! explains its absence. Across keys, revisions determine the order (see [`revisions`]).
 
 mod revisions;
 

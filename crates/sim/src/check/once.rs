@@ -1,10 +1,10 @@
-//! No duplicate effect: a token that was appended once is in the list once, and one that was
-//! refused is not in it.
+//! Checks that no write takes effect twice. A token that was appended once must appear once in its
+//! list, and a token whose append was rejected must not appear.
 //!
-//! A list that only grows shows the order of all its writes (after Kingsbury and Alvaro, *Elle*,
-//! 2020). A *named* write (with an `Idempotency-Key`) is sent again and again, to any node. Its
-//! value must have only one revision (see [`super::witness`]), and a client that repeats it must
-//! get the same answer as before.
+//! An append-only list reveals the order of all its writes (Kingsbury and Alvaro, *Elle*, 2020).
+//! Clients retry a write with an `Idempotency-Key` (a *named* write) on any node. Its value must
+//! have only one revision (see [`super::witness`]), and every retry must receive the original
+//! response.
 
 use std::collections::BTreeMap;
 

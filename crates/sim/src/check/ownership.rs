@@ -1,8 +1,9 @@
-//! No Raft group holds a key outside the slots of its own record (`docs/decisions/0071`).
+//! Checks that no Raft group holds a key outside the slots that its own state records as owned
+//! (`docs/decisions/0071`).
 //!
-//! A read that the wrong shard answers leaves no trace in a state. It finds nothing, which the
-//! checks of the history notice. The foreign keys of a split are hidden until their removal has
-//! ended, so whatever that has missed is found then.
+//! A read that the wrong shard serves changes no state. However, the read misses the key, which the
+//! history checks detect. After a split, keys that belong to the other shard are hidden until their
+//! cleanup has finished, so this check then finds any key that the cleanup missed.
 
 use quorate_api::shards::{ShardId, Slots};
 use quorate_api::slot::slot;

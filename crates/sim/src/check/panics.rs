@@ -1,5 +1,5 @@
-//! No panic: a node that can't go on gives the reason and stops (`faults.md`, *Fatal
-//! errors*). A panic means that it has reached a state which nobody has thought of.
+//! Checks that no node panics. A node that cannot continue safely must report the reason and stop
+//! (`docs/reference/faults.md`), so a panic means that the node reached an unforeseen state.
 
 use super::violation::Violation;
 use crate::world::Ending;

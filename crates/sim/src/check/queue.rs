@@ -1,6 +1,6 @@
-//! Queues: every pushed element is popped once, or still there. An element may be missing only when
-//! a client does not know what it has popped, because it disconnected or was told that the outcome
-//! is unknown.
+//! Checks that every element pushed to a queue is either popped exactly once or still queued. An
+//! element may be missing only if a client does not know the result of a pop, because the client
+//! disconnected or was told that the outcome is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Quiet: a run comes to rest. Tasks that wake each other for ever use a whole processor for
-//! nothing, and to clients the node seems dead.
+//! Checks that a run has no busy loop. Tasks that wake each other forever waste a whole CPU and
+//! make the node unresponsive to clients.
 
 use super::violation::Violation;
 

@@ -1,11 +1,12 @@
-//! The order in which a machine leaves the root and the shards (`docs/decisions/0070`, `0075`).
+//! Checks that a node leaves the shards and the root group in a safe order (`docs/decisions/0070`,
+//! `0075`).
 //!
-//! | property | promise |
+//! | property | guarantee |
 //! | --- | --- |
-//! | `removed last` | the root removes no machine that votes in a shard: its process ends with that, which may cost the shard its majority |
-//! | `stale root` | without a placement, a shard removes no machine that stays in the root |
-//! | `let go` | a machine deletes no member that has a vote |
-//! | `vote first` | a shard gives a vote before it takes one, unless its placement has got shorter |
+//! | `removed last` | The root group never removes a node that votes in a shard. Removal stops the node, which could cost the shard its majority. |
+//! | `stale root` | A shard without a placement never removes a node that remains in the root group. |
+//! | `let go` | A node never deletes a replica that is still a voter. |
+//! | `vote first` | A shard promotes a new voter before it demotes an old one, unless its placement now lists fewer nodes. |
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,8 @@
-//! A removed node stops by itself. It has no vote, and no member sends it anything. It must not
-//! behave like a member, ask for votes (Ongaro, *Consensus*, 2014, section 4.2.3: disruptive
-//! servers) or answer clients.
+//! Checks that a removed node stops automatically.
+//!
+//! A removed node has no vote and receives no more messages from the members. It must not act as a
+//! member, serve clients or request votes (Ongaro, *Consensus*, 2014, section 4.2.3, on disruptive
+//! servers).
 
 use super::violation::Violation;
 

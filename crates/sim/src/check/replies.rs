@@ -1,5 +1,5 @@
-//! Replies: every command is answered with a reply that is allowed for it. That is defined in the
-//! *Reply* section of Redis' documentation, and for HTTP in `docs/reference/http.md`.
+//! Checks that every reply has a form that is valid for its command. The *Reply* sections of the
+//! Redis documentation define the valid forms, and `docs/reference/http.md` defines them for HTTP.
 
 use super::violation::Violation;
 use crate::history::{Command, Condition, History, Outcome, Reply};

@@ -1,12 +1,12 @@
-//! Splits (`docs/decisions/0074`).
+//! Checks that shard splits are safe and that they finish (`docs/decisions/0074`).
 //!
-//! | property | promise |
+//! | property | guarantee |
 //! | --- | --- |
-//! | `one owner` | at no moment do two groups serve a slot. After the faults, each has the slots that the map gives it |
-//! | `fork` | a learner forks at SPLIT. Up to there, it is checked as a member of the parent |
-//! | `never undone` | slots go back to a parent only by an operator's order |
-//! | `splits end` | after the faults, no split is planned or open, and all roots have one layout |
-//! | `left over` | after the faults, no member has foreign keys, and no machine has a directory without a member of a shard |
+//! | `one owner` | Two groups never serve a slot at the same time. After the faults, each group owns the slots that the shard map assigns to it. |
+//! | `fork` | A learner forks into the child shard exactly at the SPLIT entry. Until then, it is checked as a member of the parent shard. |
+//! | `never undone` | Slots return to the parent shard only at an operator's request. |
+//! | `splits end` | After the faults, no split is planned or in progress, and all members of the root group have the same layout. |
+//! | `left over` | After the faults, no replica holds another shard's keys, and no node has a shard directory without a replica. |
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Good histories pass and bad ones fail. Some are written by hand, others are random.
+//! Tests that the checks accept valid histories and reject invalid ones, using both fixed and
+//! randomly generated histories.
 
 mod healing;
 mod members;

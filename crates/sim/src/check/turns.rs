@@ -1,6 +1,8 @@
-//! No turn of a node's loop exceeds its budget of work ("Large commands" in
-//! `docs/reference/guarantees.md`). Work takes no time in the simulator. On a real machine such a
-//! turn delays heartbeats, and costs a leader its lead.
+//! Checks that no event loop iteration exceeds its work budget ("Large commands" in
+//! `docs/reference/guarantees.md`).
+//!
+//! Computation takes no time in the simulator. On a real host, a long iteration delays heartbeats
+//! and can make a leader lose leadership.
 
 use quorate_consensus::NodeId;
 use quorate_keyspace::Spent;

@@ -1,14 +1,15 @@
-//! Versioned keys: what their clients have heard, and whether it fits one history.
+//! Records the responses and events that clients of versioned keys receive, and checks that they
+//! are consistent with a single history.
 //!
-//! | property | promise |
+//! | property | guarantee |
 //! | --- | --- |
-//! | `revisions` | a revision that anybody has seen is never above a later linearizable answer's |
-//! | `watch` | a watcher gets each change once, in order, in whole revisions |
-//! | `progress` | no event follows progress beyond it, and progress never goes back |
-//! | `previous value` | an event carries what its key held before |
-//! | `list` | the pages of a list are the state at its revision, with exact counts |
-//! | `lease` | no lease ends before its TTL has passed in true time since its last renewal was sent |
-//! | `lock` | a lock has one holder at a time, and later holders have higher tokens |
+//! | `revisions` | A linearizable response never has a lower revision than one that any client saw earlier. |
+//! | `watch` | A watcher receives each change once, in order, and receives all changes of a revision together. |
+//! | `progress` | No event arrives after a progress notification that covers its revision, and progress never decreases. |
+//! | `previous value` | An event contains the previous value of its key. |
+//! | `list` | The pages of a list show the state at the list's revision, with exact counts. |
+//! | `lease` | A lease lasts for at least its TTL, measured in true time from when its last renewal was sent. |
+//! | `lock` | A lock has one holder at a time, and later holders have higher fencing tokens. |
 
 mod truth;
 

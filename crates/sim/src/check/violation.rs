@@ -1,4 +1,4 @@
-//! What a check reports when a property does not hold.
+//! Defines the violation that a check reports when a property does not hold.
 
 use std::fmt;
 

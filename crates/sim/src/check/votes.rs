@@ -1,7 +1,9 @@
-//! Votes come back. A member that gave up its vote because of damage gets it again when it has
-//! fetched the missing data ("Damage" in `docs/reference/faults.md`). A new member gets one when it
-//! has caught up, and so does a promoted one. If a member stayed a learner, there would be one vote
-//! less for a majority, and nobody would notice.
+//! Checks that every member that should vote is a voter at the end of the run.
+//!
+//! A member that gave up its vote because of corruption regains the vote after fetching the missing
+//! data ("Damage" in `docs/reference/faults.md`). A new or promoted member becomes a voter after
+//! catching up. A member that remained a learner would silently leave the cluster with one voter
+//! too few.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! A node reports damage only if there was some.
+//! Checks that a node reports corruption only if the simulator has corrupted a disk.
 //!
-//! A node that finds damage gives up its vote, and a single node refuses to start. That is right if
-//! the disk has changed its data. Otherwise it would lose data without need. Neither a kill, nor a
-//! power failure, nor a full disk, nor a failed write or sync changes acknowledged data, in
-//! whatever combination. So a start must distinguish their traces from damage. (Alagappan et al.,
-//! *Protocol-aware recovery for consensus-based storage*, 2018, who distinguish crashes from
-//! corruption; `faults.md`, *never starts with less than it once acknowledged*.)
+//! A node that detects corruption gives up its vote, or refuses to start if it is the only node.
+//! After a false alarm, that reaction would discard data needlessly. No combination of kills, power
+//! failures, full disks and failed writes or syncs changes acknowledged data, so recovery must
+//! distinguish their effects from corruption. See Alagappan et al., *Protocol-aware recovery for
+//! consensus-based storage*, 2018, and the rule in `docs/reference/faults.md` that a node never
+//! starts with less data than it has acknowledged.
 
 use std::collections::BTreeMap;
 

@@ -1,26 +1,28 @@
-//! Linearizability by witness: the revisions in replies show in which order writes took effect. So
-//! there is nothing to search, however long the history is.
+//! Checks linearizability by using the revisions in replies as a witness of the order of writes. No
+//! search is needed, so the history can be of any length.
 //!
-//! With shards each slot has an order of its own, and is judged by itself.
+//! In a sharded cluster, each slot has its own order and is checked separately.
 //!
-//! A revision is a place in the one order of all writes of all keys. So each operation has a place,
-//! or a range of places, in that order: a write is at its revision, and a read of it is anywhere
-//! from there up to the next write of the key. What remains is to check real time (Herlihy and Wing
-//! 1990): if one operation was over before another began, its place must come first. The check goes
-//! through calls and returns in order. It gives each operation the first allowed place after
-//! everything that was over when it was called. If there is none, no order explains the history.
-//! The first place is never a worse choice than a later one, so this decides the question, in `n
-//! log n` (after Gibbons and Korach, *Testing shared memories*, 1997, where the order of writes is
-//! known). Reads and writes on one connection must be in the order in which they were sent,
-//! although they overlap.
+//! A revision is a position in the total order of writes to all keys. A write is positioned at its
+//! revision, and a read of its value lies anywhere between that revision and the next write to the
+//! key. Only the real-time order remains to be checked (Herlihy and Wing, 1990): if one operation
+//! returned before another was called, it must come first.
 //!
-//! Values are checked along the order, in [`line`]. Counters are their own witness, see
-//! [`counter`].
+//! The check processes calls and returns chronologically. It assigns each operation the earliest
+//! allowed position after all operations that returned before its call. If no such position exists,
+//! the history is not linearizable. The earliest position is never a worse choice than a later one,
+//! so the check is conclusive and takes `n log n` time (see Gibbons and Korach, *Testing shared
+//! memories*, 1997, for the case of a known write order). Pipelined reads and writes on one
+//! connection overlap, but must keep the order in which they were sent.
 //!
-//! If the value of an unknown write was seen, the write has the place at which it was seen, and is
-//! never over. If nobody has seen it, it may be anywhere or nowhere, and proves nothing. Only the
-//! replies to deletions have no revision: these are checked as far as their own key allows. If no
-//! reply has a revision of a register, the register is searched instead.
+//! [`line`] checks the values of each key against this order. The values of a counter reveal their
+//! own order (see [`counter`]).
+//!
+//! If a client read the value of a write with an unknown outcome, the write takes the revision of
+//! that value and is treated as never returning. Otherwise, the write may have happened at any time
+//! or not at all, and proves nothing. Only replies to deletions have no revision, so a deletion is
+//! checked only against the history of its own key. A register for which no reply contains a
+//! revision is checked by search instead.
 
 mod counter;
 mod line;

@@ -1,5 +1,5 @@
-//! The writer of each value: every value of a register is unique, so a read shows which write it
-//! comes from.
+//! Finds the write that produced a value. Every value written to a register is unique, so the
+//! result of a read identifies its write.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,9 @@
-//! A client's connection: it sends commands, reads the replies, and writes their meaning to the
-//! history.
+//! Implements a simulated client's Redis connection, which sends commands, reads the replies and
+//! records the outcomes in the history.
 //!
-//! Several commands are one transaction. But if their keys are in several slots of a cluster with
-//! shards, they are one MGET or DEL. That is not atomic, so each key is an operation of its own.
+//! An operation with several commands is sent as one transaction. If its keys span several slots of
+//! a sharded cluster, it is sent as one `MGET` or `DEL` instead. That command is not atomic, so the
+//! history records a separate operation for each key.
 
 use std::io;
 use std::rc::Rc;

@@ -1,8 +1,8 @@
-//! The operator: removes and replaces nodes, gives and takes votes, and transfers leadership. It
-//! sends its orders over the network, as a person with a shell would.
+//! Simulates an operator who removes, replaces, promotes and demotes members, transfers leadership,
+//! and splits and balances shards. The operator sends these requests over the simulated network.
 //!
-//! Each order is repeated until its outcome is certain. So at the end of a run it is known which
-//! nodes should be members, and which should have a vote.
+//! Each request is retried until its outcome is certain, so the expected members and voters are
+//! known at the end of a run.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

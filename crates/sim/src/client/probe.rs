@@ -1,4 +1,5 @@
-//! The probe: after the faults, every node must serve again, and everything is read one last time.
+//! Probes the cluster after the faults have ended. The probe verifies that every node serves
+//! requests again, and then reads every key a final time.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

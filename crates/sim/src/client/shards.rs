@@ -1,9 +1,10 @@
-//! Clients for the promises that span several Raft groups. Each judges what it hears.
+//! Implements clients that test guarantees spanning several Raft groups. Each client checks its own
+//! replies.
 //!
-//! | property | promise |
+//! | property | guarantee |
 //! | --- | --- |
-//! | `every shard` | a user or a function that was created or deleted is so in every shard, once that is acknowledged |
-//! | `messages` | a message comes after the earlier writes of its connection |
+//! | `every shard` | Once the creation or deletion of a user or function is acknowledged, it is in effect in every shard. |
+//! | `messages` | A published message is delivered only after the earlier writes of the publishing connection have taken effect. |
 
 use std::rc::Rc;
 use std::time::Duration;

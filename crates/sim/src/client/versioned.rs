@@ -1,5 +1,8 @@
-//! Clients of the versioned keys. They run in each node's process, like a program that embeds it,
-//! and end with it. Watchers belong to no node: whoever is free takes one over where it was left.
+//! Implements the clients of versioned keys. They run inside each node's process, like an
+//! application that embeds the node, and stop with that process.
+//!
+//! Watchers are not tied to a node: any idle client can take over a watcher and resume it from its
+//! last position.
 
 mod leasing;
 mod watching;

@@ -1,5 +1,6 @@
-//! Sessions over HTTP: values with their revisions, conditional writes, and named writes. A named
-//! write is sent again, to any node, until its outcome is certain.
+//! Implements HTTP client sessions, which read values with their revisions, and send conditional
+//! writes and writes with an idempotency key (*named* writes). A session retries a named write on
+//! any node until the outcome is certain or the attempts run out.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,8 +1,10 @@
-//! The workload: each session chooses random operations on a few keys that all sessions share.
+//! Generates the workload, in which each session runs random operations on a few keys that all
+//! sessions share.
 //!
-//! Most keys are replaced by new ones every few seconds. So each has a short history, which makes
-//! the search for an order cheap, and an early unknown write does not stay possible for ever. Other
-//! keys live as long as the run, because replies tell their order.
+//! Most keys are replaced by new ones every few seconds. Their short histories keep the
+//! linearizability search cheap, and limit how long a write with an unknown outcome must be
+//! considered. Other keys are used for the whole run, because replies reveal the order of their
+//! writes.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

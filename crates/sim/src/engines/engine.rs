@@ -1,5 +1,6 @@
-//! An engine that has everything in memory, but answers only for keys that were written or fetched
-//! since its last flush. For the others it behaves like an engine on disk.
+//! Implements the simulated disk engine. It keeps all data in memory, but serves a key immediately
+//! only if the key was written or fetched since the last flush. Other keys must be fetched first,
+//! as with a real disk engine.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,5 @@
-//! The files of a state, in the engine's directory:
+//! Reads and writes the files in which the simulated disk engine stores its state. The engine's
+//! directory contains these files:
 //!
 //! ```text
 //! state-<n>     blocks of 4096 bytes, the last one shorter, each after its checksum

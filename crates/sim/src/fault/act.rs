@@ -1,4 +1,4 @@
-//! Acts: the single steps of a plan, and how they change the world.
+//! Defines the individual steps of a fault plan (*acts*), and applies them to the simulated world.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Ambushes: faults that wait for the moment at which they do the most harm. Such moments are too
-//! short to be hit by chance.
+//! Implements *ambushes*, which are faults that trigger when a member reaches a critical protocol
+//! step. These steps are too brief for randomly timed faults to hit.
 
 use std::time::Duration;
 

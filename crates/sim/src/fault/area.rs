@@ -1,5 +1,5 @@
-//! The parts of a node whose files are damaged. The identity file is never damaged: a node that
-//! does not know who it is needs an operator.
+//! Selects the directory of a node in which a fault corrupts files. The identity file is never
+//! corrupted, because a node cannot recover its identity without an operator.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Effects: which faults of a plan really had one. A fault that affected nothing proves nothing,
-//! and is not counted.
+//! Counts the planned faults that actually had an effect. A fault without an effect proves nothing,
+//! so it is not counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The kinds of faults, and a count of each.
+//! Defines the kinds of faults, and counts the occurrences of each kind.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Moments: the points in a member's life that an ambush can wait for.
+//! Defines the protocol steps (*moments*) that can trigger a fault when a member reaches them.
 
 use quorate_consensus::observer;
 

@@ -1,4 +1,4 @@
-//! Partitions: the links that each kind of partition cuts.
+//! Computes the network links that each kind of partition cuts.
 
 use super::kind::FaultKind;
 use crate::world::{Chance, HostId};

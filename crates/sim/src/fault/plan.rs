@@ -1,4 +1,5 @@
-//! The plan: the faults of a run and their times, chosen from the seed before the run begins.
+//! Generates the fault plan, which lists the faults of a run and their times. The plan is derived
+//! from the seed before the run starts.
 
 mod growth;
 

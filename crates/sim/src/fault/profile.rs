@@ -1,4 +1,5 @@
-//! Profiles: the faults that a run may have.
+//! Defines fault profiles, which specify the kinds, frequency and duration of the faults that a run
+//! may inject.
 
 use std::ops::Range;
 use std::time::Duration;

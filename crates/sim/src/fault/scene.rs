@@ -1,4 +1,4 @@
-//! Scenes: the hosts that a plan can affect.
+//! Describes the hosts that a fault plan can target: initial nodes, spare nodes and clients.
 
 use crate::growth::Growth;
 use crate::world::HostId;

@@ -1,5 +1,5 @@
-//! The members in one process of a cluster with shards. They are tasks of the simulator's thread,
-//! and end with their process.
+//! Starts and observes the shard members within one node of a sharded cluster. The members run as
+//! tasks on the simulator's thread, and stop when their process ends.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
-//! Takes what one member reports to the checks of the right group.
+//! Routes the events that one member reports to the checks of the correct Raft group.
 //!
-//! A child's history begins with its parent's. So a state is compared in the group that its own
-//! catalog names, which for a learner is the parent until FORK.
+//! After a split, the child shard's history starts with the parent's history. A state is therefore
+//! compared within the group that the state's own catalog names. For a learner that the split
+//! creates, that group is the parent until the FORK entry.
 
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;

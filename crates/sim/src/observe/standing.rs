@@ -1,4 +1,5 @@
-//! What the catalog of a member's state says about shards, and the moments at which that changes.
+//! Extracts shard metadata from the catalog in a member's state, and recognizes the steps of splits
+//! and moves from changes to that metadata.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The part of a run that is about shards: the way to a goal, and their rest at the end.
+//! Grows a sharded cluster towards its target size during a run, and checks at the end that all
+//! splits and moves have finished.
 
 use std::time::Duration;
 

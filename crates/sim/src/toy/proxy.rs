@@ -1,4 +1,4 @@
-//! The toy's proxies: they pass bytes to the server and back.
+//! Implements the toy store's proxies, which forward traffic between clients and the toy server.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

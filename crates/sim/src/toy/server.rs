@@ -1,4 +1,4 @@
-//! The toy's server: one writer, which executes one request at a time.
+//! Implements the toy store's server, in which a single writer executes one request at a time.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

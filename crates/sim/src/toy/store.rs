@@ -1,4 +1,5 @@
-//! The toy's data: a map in memory and a log on disk, with one sync per write.
+//! Stores the toy server's data in an in-memory map and in an on-disk log that is synced after each
+//! write.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};

@@ -1,10 +1,10 @@
-//! Clocks: each host has its own, which starts at any time, drifts, jumps and stands still.
+//! Simulates each host's clocks, which start at an arbitrary time and can drift, jump and stop.
 //!
-//! The *elapsed* time of a host is the true time, changed by the rate of the host's clock, without
-//! the time in which the host slept. The monotonic clock is the elapsed time plus an origin that
-//! differs for every process, so that comparing the clocks of two processes fails at once. With the
-//! time of sleep added, it is the boot time. The wall clock is the elapsed time, plus the time of
-//! sleep, plus the epoch, plus an offset that may jump.
+//! A host's *elapsed* time is the true time scaled by the host's clock rate, excluding the time
+//! during which the host was suspended. The monotonic clock is the elapsed time plus an origin that
+//! differs for every process, so code that compares the clocks of two processes fails immediately.
+//! The boot time is the monotonic clock plus the suspended time. The wall clock is the sum of the
+//! elapsed time, the suspended time, the epoch and an offset that can jump.
 
 pub(super) mod state;
 

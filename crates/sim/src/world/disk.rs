@@ -1,10 +1,10 @@
-//! Disks: each host has a file system in memory, which distinguishes *written* from *durable*, for
-//! data and for names.
+//! Simulates each host's disk as an in-memory file system that distinguishes *written* from
+//! *durable* changes, for both file contents and directory entries.
 //!
-//! When the power fails, an arbitrary part of the unsynced changes becomes durable. The seed
-//! decides: each write is kept, lost or torn at any byte; each create, rename and remove is kept or
-//! lost. A process that is killed loses nothing, because the kernel's cache survives. Every call
-//! counts as one operation, and the power can be made to fail at any of them.
+//! When the power fails, the seed decides which unsynced changes survive. Each write is kept, lost
+//! or torn at any byte, and each create, rename and remove is kept or lost. Killing a process loses
+//! nothing, because the kernel's page cache survives. Every call counts as one disk operation, and
+//! a test can make the power fail at any operation.
 
 mod content;
 mod control;

@@ -1,4 +1,4 @@
-//! The executor's lists: all tasks by number, and those that are ready to be polled.
+//! Stores and polls the simulated tasks, and uses the seed to choose which ready task runs next.
 
 use std::any::Any;
 use std::collections::BTreeMap;

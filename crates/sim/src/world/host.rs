@@ -1,4 +1,5 @@
-//! A host is a simulated machine; a life is one run of a process on it.
+//! Defines simulated hosts and the ways in which their processes pause or end. A *life* is one
+//! execution of a process on a host.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! The jobs that wait on a lane of a simulated process.
+//! Queues the jobs that wait for a simulated worker thread (`Lane`).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

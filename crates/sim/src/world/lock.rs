@@ -1,4 +1,4 @@
-//! Takes a lock, even after a panic.
+//! Locks a mutex even if it is poisoned, so that one panic does not cause a second.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,5 @@
-//! Log messages of the real code, as lines of the trace, without the real time.
+//! Captures the log messages of the code under test, and adds them to the trace without real
+//! timestamps.
 
 use std::fmt::{self, Write as _};
 use std::sync::{Arc, Mutex};

@@ -1,11 +1,13 @@
-//! The network: connections between hosts, as TCP provides them on an unreliable network.
+//! Simulates TCP connections between hosts on an unreliable network.
 //!
-//! Within a connection, no byte is lost, doubled or out of order, because TCP takes care of that.
-//! So packets that are lost, delayed, doubled or reordered only cause *delay* here. What a process
-//! does see are latency, short reads and writes, pauses while a link is cut (in one direction or
-//! both), resets, refusals and timeouts. A cut link holds its bytes until it is healed. Then TCP
-//! sends them again, or a firewall that has lost its state resets the connection. Acknowledgements
-//! need the network, too: while the way back is cut, the sender's window becomes full.
+//! TCP never loses, duplicates or reorders bytes within a connection, so lost, delayed, duplicated
+//! and reordered packets are all modelled as *delay*. A process observes latency, short reads and
+//! writes, resets, refused connections, timeouts, and stalls while a link is cut in one or both
+//! directions.
+//!
+//! A cut link holds its bytes until it is restored. Then either TCP retransmits the bytes, or a
+//! firewall that has lost its state resets the connection. Acknowledgements also use the network,
+//! so the sender's window fills up while the reverse direction is cut.
 
 mod backlog;
 mod connecting;

@@ -1,4 +1,5 @@
-//! Overlaps: several faults of one kind at the same time, each with its own value.
+//! Tracks overlapping faults of the same kind, each with its own value, so that ending one fault
+//! leaves the others in effect.
 
 /// The present faults, in the order in which they began.
 #[derive(Clone, Debug)]

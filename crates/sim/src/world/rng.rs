@@ -1,5 +1,5 @@
-//! Random numbers: SplitMix64 streams. Each is computed from the seed and a label, so taking more
-//! numbers from one never changes another.
+//! Generates random numbers in independent SplitMix64 streams. Each stream is derived from the seed
+//! and a label, so drawing more numbers from one stream never changes another.
 
 use std::ops::Range;
 use std::sync::Arc;

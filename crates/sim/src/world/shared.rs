@@ -1,9 +1,10 @@
-//! The state that a world's executor shares with the environments of its processes.
+//! Holds the state that the simulator's executor shares with the environments of the simulated
+//! processes.
 //!
-//! Everything runs on one thread. There are locks only because environments must be `Send + Sync`.
-//! Order matters: while a lock is held, nothing may be woken, and no waker, task or job may be
-//! dropped, because each of these may run other code that comes back here. If two locks are needed,
-//! they are taken in the order of the fields.
+//! Everything runs on one thread, and the locks exist only because environments must be
+//! `Send + Sync`. Order matters: code that holds a lock must not wake a task or drop a waker, task
+//! or job, because these actions can run code that takes the lock again. Code that needs two locks
+//! takes them in field order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

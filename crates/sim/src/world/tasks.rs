@@ -1,7 +1,7 @@
-//! Tasks and lanes of simulated processes.
+//! Spawns the tasks and worker threads (`Lane`) of simulated processes.
 //!
-//! A task need not be `Send`, but the environment that starts it must be. So a new task waits in a
-//! list of this thread, until the executor takes it after the poll, on the same thread.
+//! A task need not be `Send`, but the environment that spawns it must be. A new task therefore
+//! waits in a thread-local list, from which the executor collects it after the current poll.
 
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,5 @@
-//! The executor, its clocks and its processes.
+//! Tests that the simulated world is deterministic, and that its tasks, clocks and processes react
+//! correctly to faults.
 
 use std::cell::RefCell;
 use std::rc::Rc;

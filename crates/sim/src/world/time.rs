@@ -1,5 +1,5 @@
-//! Simulated time: nanoseconds since the start of the world. No process inside of the world can
-//! read it.
+//! Defines the simulation's true time, in nanoseconds since its start. Simulated nodes cannot read
+//! this time and see only their hosts' clocks.
 
 use std::fmt;
 use std::ops::{Add, Sub};

@@ -1,4 +1,4 @@
-//! The timeline: all future events, in order.
+//! Keeps all scheduled events of the simulation in time order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

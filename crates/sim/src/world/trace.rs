@@ -1,9 +1,9 @@
-//! The trace: one line per event. All lines are added to a digest, and kept as text only if
-//! requested.
+//! Records the trace of a run, with one line per event. Every line is hashed into a digest, but the
+//! text is kept only on request.
 //!
-//! This is how "same seed, same bytes" is checked: two runs of a seed must have the same digest,
-//! and the same text if it is recorded. Log messages of the real code are in the text, but not in
-//! the digest. So recording does not change the digest.
+//! The trace verifies determinism: two runs of a seed must produce the same digest, and the same
+//! text if it is recorded. Log messages of the code under test appear in the text but are not
+//! hashed, so enabling recording does not change the digest.
 
 use std::fmt::{self, Write as _};
 

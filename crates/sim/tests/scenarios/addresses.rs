@@ -1,4 +1,4 @@
-//! Addresses: a whole cluster restarts at other addresses, and its nodes find each other again.
+//! Tests that nodes find each other again after the whole cluster restarts at different addresses.
 
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;

@@ -1,5 +1,5 @@
-//! Nodes bootstrap a cluster together while they are killed, lose power and can't reach each other.
-//! The result must be one cluster, never two.
+//! Tests that nodes that bootstrap together form exactly one cluster, despite kills, power failures
+//! and partitions.
 
 use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};

@@ -1,5 +1,5 @@
-//! Clients with caches on every node, while others write and nodes fail. No value may stay in a
-//! cache for longer than the manual allows after a newer one was acknowledged.
+//! Tests client-side caching on every node while other clients write and nodes fail. After a write
+//! is acknowledged, no cache may keep the old value for longer than the manual allows.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Members that were away, and the data that they get afterwards.
+//! Tests how new and lagging members catch up through the log or a snapshot, including over slow or
+//! failing links.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Wall clocks: a node leads only if its clock is known to be near that of the majority.
+//! Tests wall clock faults. In particular, a node may lead only if its clock is known to be close
+//! to the clocks of a majority.
 
 use std::time::Duration;
 

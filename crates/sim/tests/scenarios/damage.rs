@@ -1,4 +1,5 @@
-//! Logs that change on the disk while their node is running.
+//! Tests that the cluster recovers safely when a running node's Raft log is corrupted or loses a
+//! segment.
 
 use std::path::{Path, PathBuf};
 

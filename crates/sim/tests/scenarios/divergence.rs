@@ -1,5 +1,5 @@
-//! States that differ: a node with a wrong state recovers, and if nobody can tell which state is
-//! right, no data is given up.
+//! Tests replicas whose states diverge. A member that disagrees with the majority must recover, and
+//! no member may discard its data while the correct state is unknown.
 
 use std::sync::Arc;
 use std::time::Duration;

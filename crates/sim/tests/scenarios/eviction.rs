@@ -1,5 +1,5 @@
-//! A small cache is flooded: no write is refused, all members lose the same keys, and those that
-//! are used stay.
+//! Tests eviction by flooding a small cache with writes. No write may be rejected while evictable
+//! keys exist, all members must evict the same keys, and frequently read keys must remain.
 
 use std::time::Duration;
 

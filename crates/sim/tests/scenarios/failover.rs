@@ -1,4 +1,5 @@
-//! A node that is cut off lets go of its clients, and the others tell them where to go.
+//! Tests client failover: a partitioned node closes its client connections, and the other nodes
+//! direct clients to the new leader and to up-to-date replicas.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! A machine that lacks a shard, and reaches it over connections.
+//! Tests that a node without a replica of a shard serves that shard's requests and events through
+//! connections to other nodes.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Full disks: reads go on and writes are refused, and when there is space again, all is well at
-//! once.
+//! Tests that a node with a full disk keeps serving reads, rejects writes, and recovers as soon as
+//! space is available.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What an operator orders about shards, without faults. The clients stay connected, use the
-//! router, and must see no error.
+//! Tests the administrative operations that split and balance shards, and their preconditions.
+//! Clients stay connected through the router, and must see no errors while the cluster grows.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! Splits and moves with faults at chosen points: at each disk operation, and where a planted bug
-//! would show.
+//! Tests shard splits and moves with targeted faults, injected at each disk operation and at the
+//! steps that would expose a planted bug.
 
 use std::path::Path;
 use std::time::Duration;

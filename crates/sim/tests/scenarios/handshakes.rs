@@ -1,4 +1,5 @@
-//! Handshakes that are older than messages which have arrived on another connection meanwhile.
+//! Tests that a member is not suspected of having lost log entries when its handshake is older than
+//! acknowledgements that it sent on another connection.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The policy for members, together with operators, restarts and leaders that fail.
+//! Tests how the member policy, which replaces failed voters automatically, interacts with
+//! administrative operations, restarts and leader failures.
 
 use std::time::Duration;
 

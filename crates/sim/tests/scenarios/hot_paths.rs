@@ -1,5 +1,6 @@
-//! A fixed load on three nodes, whose instructions `cargo xtask instructions` counts. In the
-//! simulator, the whole way of a command runs on one thread, and is the same every time.
+//! Runs a fixed workload on three nodes so that `cargo xtask instructions` can count its CPU
+//! instructions. In the simulator, a command's entire code path runs on one thread and is identical
+//! in every run.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Lanes: while a node is running, its main thread never waits for a disk.
+//! Tests that a running node writes and syncs files only on worker threads, so that its main thread
+//! does not block on the disk.
 
 use std::io::{self, IoSlice};
 use std::path::Path;

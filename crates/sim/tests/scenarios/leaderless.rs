@@ -1,5 +1,5 @@
-//! Without a majority, new requests are refused soon. During a mere change of leaders, no request
-//! is refused.
+//! Tests that a node rejects new requests quickly when there is no majority, but rejects none
+//! during an ordinary leader change.
 
 use std::time::Duration;
 

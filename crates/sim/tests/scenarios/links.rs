@@ -1,5 +1,5 @@
-//! Links between members: when the other end has disappeared silently, the link is closed and
-//! opened again.
+//! Tests the connections between members. In particular, a member must close and reopen a
+//! connection whose peer has disappeared without closing it.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};

@@ -1,4 +1,5 @@
-//! Commands that take long do not delay other commands.
+//! Tests that long-running commands do not delay unrelated commands or cause elections, and that
+//! long writes stay atomic when nodes fail.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! The limits of a process whose members differ from those of other machines, and what speaks
-//! against the first shards.
+//! Tests per-node memory limits and eviction in sharded clusters whose nodes differ in their
+//! replicas or limits. It also tests the detection of conditions that block a cluster's first
+//! split.
 
 use std::time::Duration;
 

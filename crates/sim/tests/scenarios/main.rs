@@ -1,5 +1,5 @@
-//! Scenarios: real nodes in the simulator, with faults at chosen moments and a check of each
-//! answer.
+//! Collects the scenario tests, which run real nodes in the simulator, inject faults at chosen
+//! moments and check each reply.
 
 #![allow(
     clippy::indexing_slicing,

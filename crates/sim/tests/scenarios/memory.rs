@@ -1,4 +1,5 @@
-//! At the memory limit nothing is half done, workers go on, and no request takes more than is free.
+//! Tests behaviour at the memory limit: no request is partially applied, queue consumers keep
+//! working, and no request uses more memory than is available.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Shards that move between machines: by a balance, a removal, a replacement, and healing.
+//! Tests that shard replicas move between nodes during a balance, a node removal, and a manual or
+//! automatic node replacement.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
-//! Disks that go back in time: while a member is down, its disk is replaced by an older copy.
+//! Tests a member whose disk is replaced by an older copy while the member is down.
 //!
-//! Random runs do not have this fault. If no later leader knows that the member had acknowledged
-//! the missing entries, nobody can notice it, and nothing is promised.
+//! Random runs do not inject this fault. Unless a later leader knows that the member had
+//! acknowledged the missing entries, the rollback is undetectable and Quorate makes no guarantee.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A linearizable read waits for a long entry only if that, or a later one, may change its answer.
+//! Tests that a linearizable read waits for a long-running log entry only if that entry, or a later
+//! one, could change the read's result.
 
 use std::time::Duration;
 

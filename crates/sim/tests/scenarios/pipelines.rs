@@ -1,4 +1,5 @@
-//! Pipelines that mix writes and reads: they are answered in order, and as fast as writes alone.
+//! Tests that pipelines of mixed reads and writes receive their replies in order, and are as fast
+//! as pipelines that only write.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Queues with workers that wait on every node, while leaders change.
+//! Tests queues whose consumers block on every node, including during leader changes. Each element
+//! must be popped once, and the longest-waiting consumer must be served first.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,6 +1,8 @@
-//! Random requests and faults, for the promises that need other clients than a campaign has.
+//! Runs randomized requests and faults to test the guarantees that the simulator's standard clients
+//! do not exercise.
 //!
-//! `QUORATE_TEST_SEED=7` sets the first seed, and `QUORATE_TEST_SEEDS=500` the number of seeds.
+//! `QUORATE_TEST_SEED=7` sets the first seed, and `QUORATE_TEST_SEEDS=500` sets the number of
+//! seeds.
 
 #![allow(clippy::print_stderr, reason = "a failure must show its seed")]
 

@@ -1,4 +1,5 @@
-//! Removing members: what the remaining ones must know, and how the removed ones learn of it.
+//! Tests that a member's removal is acknowledged only after the remaining members have recorded it
+//! durably, and that the removed member learns of its removal and stops.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Automatic replacement of voters that still respond, and failures during a replacement.
+//! Tests the automatic replacement of unhealthy voters that still respond, and failures during a
+//! replacement.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Engines whose data change by themselves, without a checksum that would notice it.
+//! Wraps a storage engine so that tests can inject silent data corruption that no checksum detects.
 
 use std::fmt;
 use std::ops::ControlFlow;

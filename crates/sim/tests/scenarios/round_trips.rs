@@ -1,5 +1,6 @@
-//! How many round trips between members a client waits for, and that no shortcut gives a wrong
-//! answer. Members are far apart here, so everything else takes little time beside that.
+//! Tests how many round trips between members a request takes, and that the optimizations that save
+//! round trips never produce a wrong reply. The latency between members is high here, so other
+//! delays are small in comparison.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! What an idle machine sends and what a command costs, counted in clusters of several sizes with
-//! the same number of members on each machine. `docs/reference/performance.md` has the figures.
+//! Tests that an idle node's traffic and the cost of a command do not grow with the cluster, given
+//! the same number of replicas per node. `docs/reference/performance.md` lists the measurements.
 #![allow(clippy::print_stdout, reason = "the figures are for the manual")]
 
 use std::cell::Cell;

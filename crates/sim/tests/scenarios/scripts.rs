@@ -1,4 +1,5 @@
-//! Scripts: the leader tries them out, and all members apply the result, once.
+//! Tests that the leader executes Lua scripts speculatively and that all members apply the result
+//! exactly once, even if a script is slow or the leader fails.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

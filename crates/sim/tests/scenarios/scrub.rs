@@ -1,5 +1,5 @@
-//! Data that were damaged in places which nobody reads are found because everything is read again
-//! from time to time.
+//! Tests that the periodic scrub, which rereads all stored data, detects corruption in data that no
+//! client reads.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Machines of which one Raft group is cut off, and so knows less than the others, and
-//! machines that join beside dead ones.
+//! Tests sharded clusters in which a node has outdated information because one of its Raft groups
+//! is partitioned, and in which nodes join while other nodes are down.
 
 use std::task::{Context, Waker};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A cluster of real nodes, whose internal state a test can read.
+//! Provides the harness for scenario tests: a simulated cluster of real nodes, to which a test can
+//! send commands and whose internal state it can inspect.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

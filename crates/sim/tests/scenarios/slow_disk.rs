@@ -1,5 +1,5 @@
-//! Slow disks: leadership moves to a node with a fast one, and does not come back. No request is
-//! refused because a disk is slow.
+//! Tests that leadership moves away from a node with a slow disk and does not return while the disk
+//! is slow. A slow disk must not cause any request to be rejected.
 
 use std::time::Duration;
 

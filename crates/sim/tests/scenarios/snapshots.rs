@@ -1,4 +1,5 @@
-//! Snapshots that change on the disk after they were made.
+//! Tests that a leader creates a new snapshot when its existing snapshot file is corrupted or
+//! missing.
 
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;

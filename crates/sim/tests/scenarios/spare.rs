@@ -1,5 +1,6 @@
-//! The follower that no commit waits for gets its entries late, and the other one writes them on
-//! its loop. Neither may cost a client more than a moment.
+//! Tests two replication optimizations, neither of which may noticeably delay a client. The leader
+//! defers sending entries to the follower that it does not need for a quorum, and the other
+//! follower writes its entries directly on its event loop.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Splits, from their plan to their end. The members are asked without a router, so that each
-//! answer shows what one group owns.
+//! Tests shard splits from planning to completion. Requests bypass the router and go directly to
+//! the members, so each reply shows which keys one Raft group owns.
 
 mod clients;
 

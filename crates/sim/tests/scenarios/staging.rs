@@ -1,4 +1,5 @@
-//! A large STORE or COPY is written in pieces, between the commands of other clients.
+//! Tests that the result of a large `COPY` or of a command such as `SUNIONSTORE` is written in
+//! chunks, so that other clients' commands can run in between.
 
 use std::time::Duration;
 

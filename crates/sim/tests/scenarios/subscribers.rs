@@ -1,4 +1,5 @@
-//! With shards: keyspace events from members on other machines, and what idle machines send.
+//! Tests that subscribers in a sharded cluster receive keyspace events from replicas on other
+//! nodes. It also tests the idle traffic and failure detection of non-voting nodes.
 
 use std::time::Duration;
 

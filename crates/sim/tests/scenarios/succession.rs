@@ -1,4 +1,5 @@
-//! Votes that move: a node replaces a voter in one step, or a voter gives up its vote.
+//! Tests replacing a voter with another node in one step, and demoting a voter, including when that
+//! voter is the leader.
 
 use std::time::Duration;
 

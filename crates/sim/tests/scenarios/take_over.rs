@@ -1,4 +1,5 @@
-//! A learner in another region takes over, and the old region comes back in many ways.
+//! Tests disaster recovery in which a learner in another region takes over as a new cluster. The
+//! old cluster must stop when its region restarts or reconnects.
 
 use std::cell::Cell;
 use std::path::Path;

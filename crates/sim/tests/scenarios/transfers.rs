@@ -1,4 +1,4 @@
-//! Leadership transfers to a new voter, and to a member that loses the resulting election.
+//! Tests leadership transfers to a new voter, and to a member that loses the resulting election.
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! No command of the table holds the loop, however large its keys are and however it is sent. The
-//! measure is the work of a turn, in records.
+//! Tests that no command in the command table blocks the event loop, regardless of the size of its
+//! values and of how it is sent. The tests measure the number of records processed per event loop
+//! iteration.
 
 use quorate_api::command::{self, Flags};
 use quorate_engine::EngineKind;

@@ -1,4 +1,5 @@
-//! Users who are deleted while they write on every node, and one of the nodes is cut off.
+//! Tests that none of a user's commands takes effect after the user's deletion is acknowledged. The
+//! users write through every node while one node is partitioned.
 
 use std::cell::Cell;
 use std::rc::Rc;

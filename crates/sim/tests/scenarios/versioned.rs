@@ -1,5 +1,5 @@
-//! Watchers, the lease clock and automatic compaction. The random seeds check their safety; these
-//! check that things happen, and when.
+//! Tests the liveness and timing of watchers, lease expiry and automatic compaction. The randomized
+//! simulator runs check their safety.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

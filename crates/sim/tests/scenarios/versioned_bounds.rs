@@ -1,4 +1,5 @@
-//! Versioned keys in a full store, and for a client that waits.
+//! Tests that a full store never evicts versioned keys but lets clients free their memory, and that
+//! a blocking `VKV.CHANGES` skips any number of changes to other keys.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The same for clusters that have split, and whose machines have only some shards.
+//! Tests backups, the log archive and disaster recovery in clusters whose shards have split, and
+//! whose nodes hold only some of the shards.
 
 use std::fs;
 use std::path::Path;

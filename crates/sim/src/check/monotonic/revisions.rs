@@ -1,5 +1,5 @@
-//! Between keys: a session that knows a revision has seen everything that was written before it, in
-//! every key. With shards that holds within each slot.
+//! Checks monotonic reads across keys: once a session has received a revision, its reads of any key
+//! must reflect all writes up to that revision. In a sharded cluster, this applies per slot.
 
 use std::collections::BTreeMap;
 

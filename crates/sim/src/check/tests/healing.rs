@@ -1,5 +1,5 @@
-//! The checks of the time after the faults: each accepts a healthy cluster and finds a problem in
-//! another one.
+//! Tests the checks that run after the faults have ended. Each check must accept a healthy cluster
+//! and report a cluster that has not recovered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

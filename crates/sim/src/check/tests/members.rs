@@ -1,5 +1,5 @@
-//! The checks that watch how members keep the promises: each accepts what is right and finds what
-//! is wrong.
+//! Tests that the checks of Raft's invariants accept correct member behaviour and detect
+//! violations.
 
 use quorate_consensus::observer::Appended;
 use quorate_consensus::{Index, NodeId, Term};

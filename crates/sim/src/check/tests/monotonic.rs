@@ -1,5 +1,5 @@
-//! Sessions that read only what their node has: a read may be old, but not older than what the
-//! session has already seen.
+//! Tests the monotonic read check on sessions with stale reads. Such a read may be outdated, but
+//! not older than a state that the session has already seen.
 
 use super::*;
 

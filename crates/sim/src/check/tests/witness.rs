@@ -1,5 +1,5 @@
-//! Histories with revisions: a history passes if the order of writes explains it, otherwise the
-//! error is found.
+//! Tests the revision-based linearizability check, which must accept a history only if it is
+//! consistent with the order of writes.
 
 use super::*;
 

@@ -1,8 +1,9 @@
-//! The history of the versioned keys, as far as the clients know it.
+//! Reconstructs the history of the versioned keys from the clients' observations.
 //!
-//! An acknowledged write says what its revision is, whatever watchers are told. For the other
-//! revisions (unknown outcomes, leases that ended) it takes all that any watcher was told, so that
-//! the watchers must agree with each other.
+//! An acknowledged write defines the changes at its revision, regardless of the events that
+//! watchers received. For other revisions, such as writes with unknown outcomes and lease
+//! expirations, the history is the union of all watchers' events, which forces the watchers to
+//! agree with each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -1,4 +1,5 @@
-//! Counters: the answer of INCR is its place among all increments.
+//! Checks the linearizability of counters, using each `INCR` reply as the position of that
+//! increment among all increments.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The revisions of one key: the value at each of them, what followed, and whether conditions were
-//! met.
+//! Orders the values of one key by revision, and checks that reads and conditional writes are
+//! consistent with that order.
 
 use std::collections::{BTreeMap, BTreeSet};
 

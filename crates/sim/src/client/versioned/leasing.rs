@@ -1,4 +1,4 @@
-//! Clients that hold leases and locks, and let some of them run out.
+//! Implements clients that acquire leases and locks, and deliberately let some of them expire.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Watchers that move between nodes, and resume as etcd's Go client does.
+//! Implements watchers that move between nodes and resume in the same way as etcd's Go client.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

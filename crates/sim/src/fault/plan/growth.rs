@@ -1,4 +1,5 @@
-//! The part of a plan that makes a cluster grow: orders, and faults that wait for their steps.
+//! Adds split and balance operations to a fault plan, along with faults that trigger at specific
+//! steps of those operations.
 
 use std::time::Duration;
 

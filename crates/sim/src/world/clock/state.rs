@@ -1,4 +1,4 @@
-//! The state of all hosts' clocks, and their timers.
+//! Stores the clock state and the pending timers of every simulated host.
 
 use std::collections::BTreeMap;
 use std::task::Waker;

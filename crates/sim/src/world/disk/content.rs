@@ -1,5 +1,5 @@
-//! The bytes of a file, in pages that are shared until they are written. So a preallocated segment
-//! costs nothing, and a sync copies only pointers.
+//! Stores the contents of a simulated file in copy-on-write pages, so that a preallocated log
+//! segment uses no memory and a sync copies only pointers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a test can do to a disk.
+//! Lets a test inspect a simulated disk and inject faults into it.
 
 use std::path::{Path, PathBuf};
 

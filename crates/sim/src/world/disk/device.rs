@@ -1,4 +1,4 @@
-//! The disk of one host: files, names, free space, and the faults that were prepared.
+//! Implements one host's simulated disk, which tracks files, paths, free space and pending faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

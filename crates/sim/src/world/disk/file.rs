@@ -1,4 +1,4 @@
-//! An open file of a simulated process.
+//! Implements the handle through which a simulated process reads, writes and syncs an open file.
 
 use std::fmt;
 use std::io;

@@ -1,5 +1,5 @@
-//! A file without its name: the kernel's cache of it, its durable content, and the changes between
-//! the two.
+//! Models the inode of a simulated file, which holds the cached contents, the durable contents and
+//! the unsynced changes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Names: the files and their paths, now and after a power failure.
+//! Maps paths to files on a simulated disk, and decides which directory changes survive a power
+//! failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

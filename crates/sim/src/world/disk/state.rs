@@ -1,4 +1,4 @@
-//! The state of all hosts' disks.
+//! Stores the disks of all simulated hosts.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a disk keeps, loses and reports.
+//! Tests which data a simulated disk keeps or loses under faults, and which errors it reports.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

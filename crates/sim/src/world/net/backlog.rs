@@ -1,4 +1,4 @@
-//! The backlog of a bound port.
+//! Holds the connections that wait to be accepted on a listening port.
 
 use std::collections::VecDeque;
 use std::task::Waker;

@@ -1,4 +1,4 @@
-//! An attempt to connect, as a process sees it.
+//! Implements the future that a simulated process awaits while it opens a connection.
 
 use std::future::Future;
 use std::io;

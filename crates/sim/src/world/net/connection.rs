@@ -1,4 +1,5 @@
-//! A connection: two ends, and the bytes on their way to each.
+//! Simulates an established TCP connection, including its two endpoints and the bytes in flight to
+//! each.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

@@ -1,4 +1,4 @@
-//! What a test can do to the network.
+//! Lets a test inject network faults, such as cut links, slow links and broken connections.
 
 use super::labelled::Label;
 use crate::world::host::HostId;

@@ -1,4 +1,5 @@
-//! An attempt to connect: it is answered, refused, or repeated until it times out.
+//! Simulates TCP connection establishment. An attempt is accepted, refused, or retried until it
+//! times out.
 
 use std::io;
 use std::task::{Poll, Waker};

@@ -1,4 +1,5 @@
-//! The network's events on the timeline.
+//! Defines the network events that the simulator schedules, such as the arrival of data or of a
+//! connection attempt.
 
 use super::id::{ConnectionId, DialId, Side};
 

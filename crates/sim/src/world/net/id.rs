@@ -1,4 +1,4 @@
-//! What identifies a connection, one of its ends, and an attempt to connect.
+//! Defines the identifiers of connections, connection endpoints and connection attempts.
 
 /// A connection's number.
 pub(crate) type ConnectionId = u64;

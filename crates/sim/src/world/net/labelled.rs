@@ -1,4 +1,5 @@
-//! Labels on connections, so that a fault can hit those of one part of a process and no others.
+//! Attaches labels to connections, so that a fault can target the connections of one component of a
+//! process, such as one Raft group.
 
 use std::io;
 use std::sync::Arc;

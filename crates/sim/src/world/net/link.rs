@@ -1,4 +1,5 @@
-//! Links: how long messages from one host to another take, and whether the link is cut.
+//! Tracks the latency and bandwidth of each directed link between two hosts, and whether the link
+//! is cut.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A bound port of a simulated process.
+//! Implements the listening socket on which a simulated process accepts connections.
 
 use std::io;
 use std::sync::Arc;

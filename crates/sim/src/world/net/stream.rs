@@ -1,4 +1,4 @@
-//! One end of a connection, as a simulated process uses it.
+//! Implements the byte stream through which a simulated process uses its end of a connection.
 
 use std::io;
 use std::pin::Pin;

@@ -1,9 +1,9 @@
-//! Reads what a member sends on a connection that it has opened, frame by frame, for the trace and
-//! for repeating frames.
+//! Parses the frames that a member sends on its outgoing connections, so that the simulator can
+//! trace and replay them.
 //!
-//! This is the only place in the world that knows anything about the protocol: the magic bytes, two
-//! messages of a handshake, then frames of `length u32 | checksum u32 | kind u8 | payload`, little
-//! endian.
+//! No other part of the simulated world knows the peer protocol. A connection carries the magic
+//! bytes, two handshake messages, and then little-endian frames of the form
+//! `length u32 | checksum u32 | kind u8 | payload`.
 
 use std::collections::VecDeque;
 

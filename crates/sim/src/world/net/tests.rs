@@ -1,4 +1,5 @@
-//! What a connection guarantees, and what it does not.
+//! Tests that simulated connections behave like TCP, including ordering, backpressure, and the
+//! effects of cut links and crashes.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;

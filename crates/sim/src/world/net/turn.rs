@@ -1,4 +1,5 @@
-//! A turn: what one change of the network causes.
+//! Collects the wake-ups, future events and trace lines that one network operation causes, so that
+//! they can be processed after the network's lock is released.
 
 use std::task::Waker;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The wire: the hosts, links, ports and connections of the network.
+//! Stores the state of the simulated network: its hosts, links, ports and connections.
 
 use std::collections::BTreeMap;
 use std::io;

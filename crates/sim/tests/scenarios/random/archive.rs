@@ -1,5 +1,6 @@
-//! The archive, while nodes fail and its destination hangs, fails and loses answers. Each state
-//! that it restores must have the digest that the cluster had there.
+//! Tests the log archive for point-in-time recovery while nodes fail and the backup location hangs,
+//! fails and loses responses. Every restored state must match the cluster's digest at the same log
+//! index.
 
 pub(crate) mod place;
 

@@ -1,4 +1,5 @@
-//! Pipelines of writes and reads that entries end within, while leaders fail.
+//! Tests pipelines of reads and writes that are divided among several log entries while leaders
+//! fail. The commands must keep their order, and the replies must report their outcomes correctly.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
-//! Pushes, moves, transactions, scripts and blocked clients at the memory limit, through the leader
-//! and its followers. Every reply must be that of [the model](Model). Only whether a request is
-//! refused is taken from the cluster, and then judged.
+//! Tests random list pushes and moves, transactions, scripts and blocked clients at the memory
+//! limit, through the leader and its followers.
+//!
+//! Every reply must match [the model](Model). The model does not predict out-of-memory rejections,
+//! so the test takes them from the cluster and checks separately that each is justified.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

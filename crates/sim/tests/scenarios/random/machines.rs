@@ -1,5 +1,6 @@
-//! Machines die and join one at a time, and no operator helps. New ones often have the address of
-//! a dead one, and some its name too. `QUORATE_TEST_ALL=1` makes it last for two days.
+//! Tests that the cluster maintains its voters without an operator while nodes fail and join one at
+//! a time. New nodes often reuse a failed node's address, and sometimes its name.
+//! `QUORATE_TEST_ALL=1` extends the test to two simulated days.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

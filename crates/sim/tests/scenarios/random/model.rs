@@ -1,4 +1,5 @@
-//! A plain store of lists and strings with blocked clients, which knows nothing of entries.
+//! Implements a reference model of lists, strings and blocked clients. The model is independent of
+//! how commands are batched into log entries.
 
 use std::collections::{BTreeMap, VecDeque};
 

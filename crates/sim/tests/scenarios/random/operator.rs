@@ -1,5 +1,5 @@
-//! A random operator: long sequences of administrative operations, which faults interrupt at any
-//! step while clients write. [`checks`] lists what must hold after the faults have ended.
+//! Tests long random sequences of administrative operations, which faults interrupt at any step
+//! while clients write. [`checks`] lists the properties that must hold after the faults have ended.
 //!
 //! Add every new administrative operation to [`Operation`], or to the operator tests in
 //! `tests/processes` if it requires the binary. `QUORATE_TEST_TRACE=1` prints the nodes' logs.

@@ -1,5 +1,5 @@
-//! Scripts, consumer groups, pub/sub, eviction and backups, all at once and under faults. Each
-//! client checks its promise on what it hears.
+//! Tests scripts, consumer groups, pub/sub, eviction and backups concurrently under faults. Each
+//! client checks the guarantee of one feature against the replies that it receives.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

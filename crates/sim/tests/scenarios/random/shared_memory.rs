@@ -1,5 +1,6 @@
-//! A cache whose shards share the memory of their machines (`docs/decisions/0073`), while it is
-//! filled unevenly, emptied, split, moved and restarted.
+//! Tests a cache whose shards share each node's memory (`docs/decisions/0073`). While the cache is
+//! filled unevenly, emptied, split, moved and restarted, it may evict keys or reject writes only
+//! when a node is full.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What clients that stay connected see of splits.
+//! Tests that clients that stay connected see no errors during shard splits.
 
 use std::time::Duration;
 

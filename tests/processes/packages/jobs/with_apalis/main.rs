@@ -1,4 +1,5 @@
-//! apalis: the jobs of a worker that misses five heartbeats go back into the queue.
+//! Runs a producer or a worker of the apalis job queue for the compatibility tests. apalis is
+//! configured to requeue the jobs of a worker that misses five heartbeats.
 
 use std::fs::File;
 use std::io::{self, Write};

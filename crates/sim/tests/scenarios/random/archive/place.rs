@@ -1,5 +1,5 @@
-//! A destination in memory that hangs, fails and loses answers, and the tasks that stand in for the
-//! threads of `quorate serve`.
+//! Implements an in-memory backup location that hangs, fails and loses responses. It also provides
+//! tasks that replace the backup and archive threads of `quorate serve`.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -1,4 +1,5 @@
-//! The properties that must hold after the faults have ended.
+//! Checks that, after the faults have ended, all administrative operations finish and every
+//! acknowledged write is present and restorable.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! The faults that interrupt operations. One node has a fault at a time.
+//! Injects the faults that interrupt administrative operations. Only one node has a fault at a
+//! time.
 
 use std::time::Duration;
 

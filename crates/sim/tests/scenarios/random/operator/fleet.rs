@@ -1,4 +1,5 @@
-//! The cluster under test: its nodes, their supervisor, and a client that writes.
+//! Runs the cluster for the random operator test, with a supervisor that restarts nodes and a
+//! client that writes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
