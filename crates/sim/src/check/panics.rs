@@ -1,5 +1,6 @@
 //! Checks that no node panics. A node that cannot continue safely must report the reason and stop
-//! (`docs/reference/faults.md`), so a panic means that the node reached an unforeseen state.
+//! ("Fatal errors" in `docs/reference/faults.md`), so a panic means that the node reached an
+//! unforeseen state.
 
 use super::violation::Violation;
 use crate::world::Ending;
