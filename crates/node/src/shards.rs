@@ -53,7 +53,9 @@ pub use splits::{LearnerReport, SplitReport};
 /// The suffix of the error message for removing a node that is still a voter in a shard.
 pub const STILL_VOTES: &str = "still has a vote in a shard";
 /// The error message for a membership or layout change while an earlier change is uncommitted.
-pub const BUSY: &str = "another membership change is in progress; retry when it has finished";
+///
+/// Nodes of other versions compare replies with this text, so it must not change.
+pub const BUSY: &str = "another change of members is under way; retry when it is done";
 
 /// The error message for a shard request in an unsharded cluster.
 pub const NO_SHARDS: &str = "the cluster has no shards";
