@@ -77,7 +77,7 @@ impl Link {
             attempt += 1;
             match self.receive_snapshot(&mut connection, board, offset) {
                 Err(Halt::Broken(why)) if attempt < ATTEMPTS => {
-                    say(&format!("{why}; requesting a new snapshot"))
+                    say(&format!("{why}; requesting a new snapshot"));
                 }
                 outcome => return outcome.map(|()| (offset, connection)),
             }

@@ -32,7 +32,7 @@ pub(crate) struct LocalNode {
 /// The state that a shard member copies from the root group's member on the same node.
 #[derive(Debug, Default)]
 pub(crate) struct RootState {
-    /// This shard's backup history, which only the root group stores.
+    /// This member's copy of the backup history that the root group stores for this shard.
     pub(crate) backups: History,
     /// Whether a standby has taken over from this cluster. Only the root group's member persists
     /// this and notifies its peers.

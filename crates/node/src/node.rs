@@ -56,7 +56,7 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// The time limit for a graceful shutdown. The leadership transfer takes at most one election.
+/// The time limit for a graceful shutdown. A leader retries its leadership transfer until then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a shutdown checks whether the node is drained.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -99,8 +99,8 @@ impl ClusterWide {
         pending
     }
 
-    /// Returns the updates to send to other members. An update is never withdrawn, even if this node
-    /// overrides it: a member that has missed the update would then enforce an older value.
+    /// Returns the updates to send to other members. An update is never withdrawn, even if this
+    /// node overrides it: a member that has missed the update would then enforce an older value.
     pub(crate) fn published(&self) -> Updates {
         let current = self.0.iter().filter(|(_, entry)| entry.version != BEFORE_JOINING);
         current.map(|(name, entry)| (name.clone(), entry.update())).collect()

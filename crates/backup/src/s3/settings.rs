@@ -31,8 +31,8 @@ impl Location {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if !(3..=255).contains(&bucket.len()) || !bucket.bytes().all(is_plain) {
             return Err(
-                "s3:// must be followed by a bucket name of at least 3 letters, digits, dots or \
-                 dashes, without credentials, host or port"
+                "s3:// must be followed by a bucket name of 3 to 255 letters, digits, dots, \
+                 underscores or dashes, without credentials, host or port"
                     .to_owned(),
             );
         }

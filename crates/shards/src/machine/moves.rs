@@ -34,7 +34,8 @@ impl Machine {
     /// failures, and a cluster without a member policy receives the default policy.
     ///
     /// # Errors
-    /// The root group cannot be read or updated, or a shard has not reported its status yet.
+    /// The cluster has no shards, the root group cannot be read or updated, or a shard has not
+    /// reported its status yet.
     pub async fn balance(&self, dry_run: bool) -> Result<Vec<Move>, Error> {
         self.root().catch_up().await?;
         // Wait for missing status reports, or the plan would ignore a node that has just joined.

@@ -370,8 +370,9 @@ impl Client {
 
     /// Collects responses from the client's session on the root group. A response counts against
     /// the root group's memory limit only until it is collected, so normally only the response to
-    /// the client's oldest request is collected. While retries are possible, responses to requests
-    /// from before the first split are collected early too, because they may be rejections.
+    /// the client's oldest request is collected. The exception is the creation of the first shard,
+    /// when the root group starts to reject requests for Redis keys. Those responses are collected
+    /// immediately, so that the router can retry the requests on the shard in their original order.
     #[inline(never)]
     fn poll_root(&mut self, routes: &mut Routes, cx: &mut Context<'_>) {
         while let Some(UpstreamSession { sent, .. }) = self.sessions.find(ROOT_UPSTREAM)
