@@ -209,6 +209,7 @@ fn slow_tests(binary: &str, seed: Option<u32>) -> Result<Vec<Step>, Box<dyn Erro
         // This step compares CPU times, so it runs before the background steps start.
         Step::lines("limits", &[limits, &limits_with_shards]),
         Step::command(FIRST_IDLE, TestList::gate_processes().unlisted()),
+        Step::command("guides", CommandLine::of(&["tests/guides/run", binary])),
         Step::lines("browser", &["tests/browser/run"]),
         // The other clients need programs that few machines have: `cargo xtask etcd`.
         Step::lines("etcd", &["tests/etcd/run --only etcdctl,random_requests"]),

@@ -1,0 +1,1 @@
+"""Runs the commands of the guides in docs/operate against the cluster that deploy.md creates."""

@@ -1,0 +1,354 @@
+"""Defines one scenario per guide. A scenario runs the guide's commands, performs the steps in its prose, and checks the effect."""
+
+import re
+import tomllib
+from collections.abc import Callable
+
+from .hosts import Cluster, Host, until
+from .pages import Command, Page
+
+EXEMPT = {
+    "systemd": "requires systemd; packaging/deb/test covers the package",
+    "containers": "requires a container runtime; packaging/container/test covers the image",
+    "kubernetes": "requires Kubernetes; packaging/helm/test covers the chart",
+    "secure": "tests/processes/security.rs runs the commands",
+    "tls": "tests/processes/security.rs runs the commands",
+    "practise": "tests/processes/operations.rs runs the commands",
+}
+
+
+def expect_greeting(host: Host) -> None:
+    host.wait()
+    assert host.redis("GET greeting") == "hello"
+
+
+def shard_rows(output: str) -> list[str]:
+    return re.findall(r"^\d+ +\d+-\d+.*", output, re.MULTILINE)
+
+
+def fill_memory(cluster: Cluster) -> str:
+    """Writes more data than the memory limit allows, and returns the replies."""
+    cluster.run("quorate config set max-memory 16mb")
+    cluster.n1.path("fill").write_text("".join(f"SETRANGE large:{number} 500000 x\n" for number in range(50)))
+    return cluster.n1.redis("< fill")
+
+
+def deploy(cluster: Cluster, page: Page) -> None:
+    cluster.n1.start(page["serve$"])
+    until("the single node accepts a write", lambda: cluster.run("quorate set greeting hello && echo written"))
+    cluster.n1.stop()
+    cluster.n1.start(page["--id n1 .* quorate-data"])
+    for host in cluster.select("n2 n3"):
+        host.start(page["--join"])
+        expect_greeting(host)
+    until("both new nodes vote", lambda: cluster.run(page["member list"]).count("follower") == 2)
+    for host in cluster.initial:
+        host.crash()
+
+    cluster.create()
+    assert cluster.n2.run(page["status"]).count("follower") >= 2
+    cluster.n1.stop()
+    assert cluster.run(page["get greeting"]) == "hello"
+
+
+def members(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    n4, n5 = cluster.select("n4 n5")
+    cluster.run(page["member list"])
+    n5.start(page["serve --id n5"])
+    n5.wait("livez")
+    cluster.run(page["member add"])
+    cluster.expect_voters("n1 n2 n3 n5")
+    cluster.run(page["transfer"])
+    until("n2 is the leader", lambda: cluster.members("ROLE", "leader") == {"n2"})
+    cluster.run(page["demote"])
+    cluster.expect_voters("n1 n2 n3")
+    cluster.run(page["promote"])
+    cluster.expect_voters("n1 n2 n3 n5")
+    cluster.run(page["remove"])
+    n5.expect_exit(3)
+
+    cluster.n3.crash()
+    n4.start(page["serve --id n4"])
+    n4.wait("livez")
+    cluster.run(page["replace n3"])
+    cluster.expect_voters("n1 n2 n4")
+
+    cluster.n2.lose_disk()
+    cluster.n2.start()
+    cluster.n2.wait("livez")
+    until("another node is the leader", lambda: cluster.members("ROLE", "leader") - {"n2"})
+    cluster.run(page["replace n2"])
+    cluster.expect_voters("n1 n2 n4")
+    expect_greeting(cluster.n2)
+
+
+def replace_machines(cluster: Cluster, page: Page) -> None:
+    cluster.create(zones=True)
+    cluster.run(page["member policy"])
+    cluster.hosts["n4"].start(page["serve"])
+    until("n4 is a spare", lambda: re.search(r"n4 .* spare", cluster.run(page["member list"])))
+    cluster.run("quorate member policy --replace-after 3s")
+    cluster.n3.stop()
+    cluster.expect_voters("n1 n2 n4")
+
+
+def settings(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    original = cluster.n3.redis("CONFIG GET maxmemory")
+    cluster.run(page["config set"])
+    assert "4gb" in cluster.run(page["config max-mem"])
+    assert str(4 << 30) in cluster.n3.redis("CONFIG GET maxmemory")
+    cluster.run(page["config reset"])
+    assert cluster.n3.redis("CONFIG GET maxmemory") == original
+
+    tls = Page("tls")
+    cluster.run(tls["-keyout ca.key"])
+    cluster.distribute("ca.key")
+    cluster.distribute("ca.pem")
+    for host in cluster.initial:
+        host.crash()
+    for host in cluster.initial:
+        host.run(tls["-keyout node1.key"])
+        host.run(tls["subjectAltName=DNS:node1"].replace("10.0.0.1", host.ip))
+        host.run(tls["-in node1.csr"])
+        host.run("mkdir /etc/quorate/{secrets,tls} /var/log/quorate; cp password cluster-secret /etc/quorate/secrets")
+        host.run("cp ca.pem /etc/quorate/tls; cp node1.pem /etc/quorate/tls/node.pem; cp node1.key /etc/quorate/tls/node.key")
+        host.path("quorate.toml").write_text(page.toml.replace('"n1"', f'"{host.name}"').replace('listen = "10.0.0.1', f'listen = "{host.ip}'))
+        host.start(page["serve"])
+    until("n2 serves over TLS", lambda: cluster.n2.run("quorate get greeting --config quorate.toml") == "hello")
+    until("the doctor finds no problem", lambda: cluster.run(page["doctor"]))
+
+
+def backup(cluster: Cluster, page: Page) -> None:
+    cluster.create_with_backups()
+    cluster.run(page["create"])
+    assert re.search(r"^keys +1$", cluster.run(page["verify"]), re.MULTILINE)
+    until("the backup is listed", lambda: ".qbk" in cluster.run(page["list"]))
+    cluster.run(page["backup restore"])
+    read_restored_directory(cluster, Page("restore"))
+
+
+def read_restored_directory(cluster: Cluster, page: Page) -> None:
+    cluster.n1.spawn(page["serve"].replace(" &", ""), cluster.n1.shell_variables)
+    assert until("the restored node serves", lambda: cluster.run(page["get greeting"])) == "hello"
+
+
+def encrypt_backups(cluster: Cluster, page: Page) -> None:
+    cluster.create_with_backups()
+    for keygen in [page["keygen /etc"], page["keygen -"]]:
+        earlier = cluster.backups()
+        cluster.run(keygen)
+        cluster.distribute("/etc/quorate/backup-key")
+        cluster.configure(Page("backup").toml + page.toml)
+        until("a new backup exists", lambda: cluster.backups() - earlier)
+        # The copy contains only the newest key, so verification proves that the nodes use that key.
+        cluster.run("grep ^AGE-SECRET-KEY /etc/quorate/backup-key | tail -n 1 > copy-of-the-key")
+        until("the newest key decrypts the newest backup", lambda: cluster.run(page["verify"]))
+        assert max(cluster.backups()).read_bytes().startswith(b"age-encryption.org/v1")
+
+
+def restore(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    cluster.run(Page("backup")["create"])
+    cluster.run("quorate set greeting overwritten")
+    cluster.run(page["restore .* restored"])
+    read_restored_directory(cluster, page)
+
+    cluster.run(page["verify"])
+    for host in cluster.initial:
+        host.stop()
+        host.run(page["^mv"])
+    cluster.run(page["restore .* /var/lib"])
+    for host in cluster.initial:
+        host.start()
+    cluster.expect_voters("n1 n2 n3")
+    expect_greeting(cluster.n3)
+
+
+def undo(cluster: Cluster, page: Page) -> None:
+    cluster.create_with_backups()
+    assert tomllib.loads(page.toml).items() <= tomllib.loads(Page("backup").toml).items(), "the settings in undo.md differ from backup.md"
+    cluster.run("quorate config set archive-every 1s")
+    for request in ["MSET user:1 old user:2 old", "FLUSHALL", "SET user:2 new"]:
+        assert cluster.n1.redis(request) == "OK"
+    index = until("the flush is archived", lambda: re.findall(r"^(\d+) .*FLUSHALL", cluster.run(page["backup log"])))[0]
+    assert "RESTORABLE" in cluster.run(page["backup list"])
+    cluster.run(page["--replay"])
+    assert re.search(r"^missing +1$", cluster.run(page["--check"].replace("48113", index)), re.MULTILINE)
+    cluster.run(page["--missing"].replace("48113", index))
+    assert cluster.n2.redis("MGET user:1 user:2 greeting").split() == ["old", "new"]
+
+    cluster.run(page["backup restore"].replace("48113", index))
+    for host in cluster.initial:
+        host.lose_disk()
+    cluster.run("mv /var/lib/quorate-new /var/lib/quorate")
+    for host in cluster.initial:
+        host.start()
+    cluster.expect_voters("n1 n2 n3")
+    assert cluster.n2.redis("MGET user:1 user:2 greeting").split() == ["old", "old", "hello"]
+
+
+def recover(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    expect_greeting(cluster.n1)
+    cluster.n2.lose_disk()
+    cluster.n3.lose_disk()
+    cluster.n1.stop()
+    cluster.run(page["--dry-run"])
+    cluster.run(page["--yes"])
+    cluster.n1.start()
+    expect_greeting(cluster.n1)
+    cluster.n2.start(page["serve"])
+    cluster.n3.start(page["serve"])
+    cluster.expect_voters("n1 n2 n3")
+
+
+def lose_a_region(cluster: Cluster, page: Page) -> None:
+    def join(host: Host, zone: str) -> None:
+        host.start(page["serve"].replace("--learner --zone us-1a", f"--zone {zone}").replace("10.0.0.1:7400,10.0.0.2:7400", "10.1.0.1:7400"))
+
+    cluster.create(zones=True)
+    standby, us2, us3 = cluster.select("standby us2 us3")
+    standby.start(page["serve"])
+    expect_greeting(standby)
+    for host in cluster.initial:
+        host.crash()
+    standby.stop()
+    standby.run(page["--take-over"])
+    standby.start()
+    cluster.run(page["export"])
+    expect_greeting(standby)
+    join(us2, "us-1b")
+    join(us3, "us-1c")
+    cluster.expect_voters("standby us2 us3")
+    for host in cluster.initial:
+        host.start()
+    for host in cluster.initial:
+        host.expect_exit(3)
+
+    cluster.run(page["--vote-in us"])
+    for host, letter in zip(cluster.initial, "abc", strict=True):
+        host.lose_disk()
+        join(host, f"eu-1{letter}")
+    until("the old hosts are spares", lambda: cluster.members("ROLE", "spare") == {"n1", "n2", "n3"})
+    # This setting also shortens the pause of 30 seconds between two voter changes.
+    cluster.run("quorate member policy --replace-after 3s")
+    cluster.run(page["--vote-in eu"])
+    cluster.expect_voters("n1 n2 n3")
+    cluster.run(page["demote"])
+    until("the standby is a learner", lambda: cluster.members("ROLE", "learner") == {"standby"})
+    expect_greeting(cluster.n1)
+
+
+def grow(cluster: Cluster, page: Page) -> None:
+    def balance_uses_all_nodes() -> bool:
+        plan = cluster.run(page["balance"].plus("--dry-run"))
+        return all(host.name in plan for host in added)
+
+    cluster.create()
+    for pattern in ["--dry-run", "grow 4$", "shard split", "member policy"]:
+        cluster.run(page[pattern])
+    added = cluster.select("n4 n5 n6")
+    for host in added:
+        host.start(page["serve"])
+    for host in added:
+        host.wait()
+    until("the balance includes all new nodes", balance_uses_all_nodes)
+    cluster.run(page["balance"])
+    rows = shard_rows(cluster.run(page["shard list"]))
+    assert len(rows) == 5 and "4247-4247" in rows[4]
+    assert all(host.name in "".join(rows) for host in added)
+    cluster.run(page["member remove"])
+    cluster.hosts["n6"].expect_exit(3)
+    expect_greeting(cluster.hosts["n4"])
+
+
+def shards(cluster: Cluster, page: Page) -> None:
+    cluster.create(page["serve"])
+    assert len(shard_rows(cluster.n2.run(page["shard list"]))) == 4
+    expect_greeting(cluster.n3)
+
+
+def cache(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    for command in page.commands:
+        cluster.run(command)
+    fill_memory(cluster)
+    until("keys are evicted", lambda: re.search(r"evicted_keys:[1-9]", cluster.n1.redis("INFO stats")))
+
+
+def out_of_memory(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    fill_memory(cluster)
+    until("writes are rejected", lambda: cluster.n1.redis("APPEND large:0 x").startswith("OOM"))
+    until("the alarm is raised", lambda: "ALARM memory-full" in cluster.run(page["status"]))
+    assert "large:" in cluster.run(page["--largest"])
+    cluster.run(page["config set"])
+    until("the alarm clears", lambda: "ALARM memory-full" not in cluster.run(page["status"]))
+    until("writes resume", lambda: cluster.n1.redis("SET another value") == "OK")
+
+
+def change_engine(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    for host in cluster.initial:
+        host.stop()
+        host.run(page["^mv"])
+        host.start(page["serve"])
+        cluster.expect_voters("n1 n2 n3")
+        cluster.run(page["member list"])
+        assert "engine:disk" in host.redis("INFO")
+        expect_greeting(host)
+
+
+def upgrade(cluster: Cluster, page: Page) -> None:
+    """Restarts the nodes with the same binary. tests/release covers compatibility between versions."""
+    cluster.create()
+    for host in cluster.initial:
+        host.stop()
+        host.start()
+        until("the node is ready", lambda: cluster.run(page["health"].replace("10.0.0.1", host.ip).plus("&& echo ready")))
+        assert host.redis("GET greeting") == "hello"
+    until("the doctor finds no problem", lambda: cluster.run(page["doctor"]))
+
+
+def users(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    first_words = [cluster.run(command).partition(" ")[0] for command in page.commands]
+    assert first_words == ["OK", "", "OK", "hello", "NOPERM", "hello"]
+
+
+def slow_commands(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    cluster.n2.redis("CONFIG SET slowlog-log-slower-than 0")
+    cluster.n2.redis("-r 200 GET greeting > /dev/null")
+    assert "n2" in cluster.run(page["slowlog --limit"])
+    assert "10.0.0." in cluster.run(page["--by client"])
+    subscriber = Command('redis-cli -h 10.0.0.3 -p 7400 -a "$(cat password)" SUBSCRIBE news')
+    cluster.n3.spawn(subscriber, cluster.n3.shell_variables)
+    until("the subscriber is listed", lambda: "subscribe" in cluster.run(page["clients"]).lower())
+    assert "greeting" in cluster.run(page["--hottest"])
+    assert "greeting" in cluster.run(page["--largest"])
+
+
+def monitoring(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    for command in page.commands:
+        cluster.run(command)
+    cluster.run('curl -sf -u "monitoring:$(cat quorate-password)" 10.0.0.2:7400/metrics | grep -c ^quorate_')
+
+
+def troubleshooting(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    doctor = page["doctor"].replace("HOST:PORT", "10.0.0.1:7400").replace("DIR", "/var/lib/quorate")
+    until("the doctor finds no problem", lambda: cluster.run(doctor))
+    cluster.n3.stop()
+    until("the doctor reports n3", lambda: re.search(r"n3.*exit code 1$", cluster.run(doctor.plus("|| echo exit code $?")), re.DOTALL))
+
+
+# The slowest scenarios start first.
+SCENARIOS: dict[str, Callable[[Cluster, Page], None]] = {
+    scenario.__name__.replace("_", "-"): scenario
+    for scenario in [lose_a_region, grow, members, change_engine, undo, encrypt_backups, replace_machines, deploy, settings, backup, restore,
+                     recover, shards, cache, out_of_memory, upgrade, users, slow_commands, monitoring, troubleshooting]
+}
