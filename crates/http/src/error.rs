@@ -284,6 +284,15 @@ impl From<ReplyError> for Problem {
                     message.trim_end_matches('.')
                 ),
             ),
+            // The state machine returns these two errors for writes that have taken effect.
+            ErrorCode::Conflict if message.contains("already taken effect") => Self::new(
+                ProblemKind::IdempotencyConflict,
+                "This request has already taken effect, but its response was too large to store. \
+                 Do not send it again with a new Idempotency-Key; read the data instead.",
+            ),
+            ErrorCode::Err if message.starts_with("executed, ") => {
+                Self::bad(format!("The transaction was {message}."))
+            }
             ErrorCode::Conflict => Self::new(
                 ProblemKind::IdempotencyConflict,
                 "Nothing was changed: this Idempotency-Key was already used for a different \
@@ -404,6 +413,17 @@ mod tests {
             let (status, name, title) = kind.row();
             let heading = format!("\n### {name}\n");
             assert!(crate::index::REFERENCE.contains(&heading), "{status} {name}: {title}");
+        }
+    }
+
+    #[test]
+    fn an_error_for_an_applied_write_does_not_claim_that_nothing_was_changed() {
+        for (code, message) in [
+            (ErrorCode::Conflict, "this request has already taken effect; its reply was too large"),
+            (ErrorCode::Err, "executed, up to revision 7, but the reply is too large; read less"),
+        ] {
+            let problem = Problem::from(ReplyError { code, message: message.into() });
+            assert!(!problem.detail().contains("Nothing was changed"), "{}", problem.detail());
         }
     }
 
