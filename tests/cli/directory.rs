@@ -57,11 +57,7 @@ fn a_file_is_no_directory() {
     for place in [file.clone(), file.join("below")] {
         let ended = refused("n1", "127.0.0.1:0", &place);
         assert!(ended.err.contains("thesis.txt"), "{}", ended.err);
-        assert!(
-            ended.err.contains(" is a file; specify an existing or new directory"),
-            "{}",
-            ended.err
-        );
+        assert!(ended.err.contains("a file; specify a directory"), "{}", ended.err);
     }
 }
 
@@ -96,10 +92,10 @@ fn what_is_missing_of_a_log_is_named() {
     let log = dir.path().join("log");
     std::fs::remove_file(log.join("manifest")).unwrap();
     let ended = refused("n1", "127.0.0.1:0", dir.path());
-    assert!(ended.err.contains("/log/manifest is gone"), "{}", ended.err);
+    assert!(ended.err.contains("/log/manifest is missing"), "{}", ended.err);
     std::fs::remove_dir_all(&log).unwrap();
     let ended = refused("n1", "127.0.0.1:0", dir.path());
-    assert!(ended.err.contains("/log is gone"), "{}", ended.err);
+    assert!(ended.err.contains("/log is missing"), "{}", ended.err);
 }
 
 #[test]

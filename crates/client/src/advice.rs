@@ -5,7 +5,7 @@ use std::io;
 use quorate_tls::reasons;
 
 /// The message for an address without a node.
-const NOBODY: &str = "nobody listens there";
+const NOBODY: &str = "no server is listening";
 
 /// Why a connection failed.
 pub fn unreachable(error: &io::Error) -> String {

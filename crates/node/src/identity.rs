@@ -106,7 +106,7 @@ pub enum IdentityError {
         dir: String,
     },
     /// The path is not a directory.
-    #[error("{dir} is a file; specify an existing or new directory as the data directory")]
+    #[error("{dir} is a file, or is below a file; specify a directory as the data directory")]
     File {
         /// The path that was given.
         dir: String,

@@ -115,7 +115,7 @@ pub enum RestoreError {
     )]
     Occupied(String),
     /// Writing failed. The same command can be given again.
-    #[error("restore: {0}")]
+    #[error("can't restore into the data directory: {0}")]
     Failed(String),
 }
 

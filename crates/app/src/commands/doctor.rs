@@ -56,12 +56,13 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let mut findings = match &met {
         Ok((from, met)) => cluster(from, met),
         Err(text) => {
-            vec![Finding::new(
-                "cluster",
-                State::Wrong,
-                advice::on_tls(text.clone()),
-                "start the node, or connect to another node with --addr",
-            )]
+            let remedy = if text.contains("max number of clients reached") {
+                "raise the limit with `quorate config set max-connections NUMBER`, and then look \
+                 for leaked connections with `quorate clients`"
+            } else {
+                "start the node, or connect to another node with --addr"
+            };
+            vec![Finding::new("cluster", State::Wrong, advice::on_tls(text.clone()), remedy)]
         }
     };
     findings.push(open_files());

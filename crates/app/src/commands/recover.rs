@@ -76,7 +76,7 @@ async fn carry_out(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let Order { confirmation, options, shard } = order;
-    let told = |error: quorate::recover::RecoverError| Failure::other(error.to_string());
+    let told = |error| failure_in(dir, &error);
     // If an earlier recovery was interrupted, the old state is gone. That recovery is then finished
     // first.
     let mut progress = Progress::new();
@@ -123,6 +123,16 @@ async fn carry_out(
         ));
     }
     Ok(())
+}
+
+/// Adds the directory to errors of the operating system, which contain no path.
+fn failure_in(dir: &Path, error: &quorate::recover::RecoverError) -> Failure {
+    match error {
+        quorate::recover::RecoverError::Io(cause) if cause.raw_os_error().is_some() => {
+            Failure::other(format!("data directory {}: {cause}", dir.display()))
+        }
+        _ => Failure::other(error.to_string()),
+    }
 }
 
 /// Shows what the recovery keeps and loses. Fails if it is impossible, or the operator declines.

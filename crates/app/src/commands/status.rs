@@ -140,7 +140,7 @@ impl View {
                 format!("{id} is {role}: {waits_for}")
             }];
         }
-        let leader = best.leading().map_or("none is known", |leader| &leader.id);
+        let leader = best.leading().map_or("unknown", |leader| &leader.id);
         let mut lines = vec![
             format!(
                 "cluster {}, term {}, leader {leader}, as {} sees it",
@@ -329,7 +329,7 @@ mod tests {
             .replace("raft_role:leader", "raft_role:candidate");
         let view = View::of(Report::parse(&text).unwrap());
         assert!(view.trouble().unwrap().contains("no leader"));
-        assert!(view.lines()[0].contains("leader none is known"));
+        assert!(view.lines()[0].contains("leader unknown"));
         let shard = View::of(Report::parse(&format!("{TEXT}shard1_raft_role:candidate")).unwrap());
         assert!(shard.trouble().unwrap().starts_with("in shard 1, n1 knows of no leader"));
         let waiting = Report {

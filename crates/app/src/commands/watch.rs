@@ -160,7 +160,7 @@ impl Look {
     }
 
     fn lines(&self) -> Vec<String> {
-        let leader = self.from.leading().map_or("none is known", |leader| &leader.id);
+        let leader = self.from.leading().map_or("unknown", |leader| &leader.id);
         let mut head =
             format!("cluster {}, leader {leader}, format {}", self.from.cluster, self.from.format);
         if let Some(Rates { writes, reads }) = self.rates {

@@ -132,7 +132,7 @@ fn a_wrong_file_of_keys_is_refused_without_repeating_it() {
     for (text, why) in [
         ("# nothing\n".to_owned(), "has no key"),
         (format!("{key}age1hunter2"), "line 3 is only a public key"),
-        (format!("{}hunter2", key.trim_end()), "line 2 is no key"),
+        (format!("{}hunter2", key.trim_end()), "line 2 is not a valid key"),
         (key.repeat(65), "more than 64"),
     ] {
         let said = Keys::parse(&text).unwrap_err();

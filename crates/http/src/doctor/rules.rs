@@ -100,7 +100,7 @@ pub fn voters(from: &Report) -> Finding {
     let voters: Vec<_> = from.members.iter().filter(|member| member.voter).collect();
     let alive = voters.iter().filter(|member| member.alive).count();
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let found = format!("{alive} of {all} voters are reachable, {needed} are needed");
+    let found = format!("{alive} of {all} voters are reachable, the quorum is {needed}");
     let spare = alive.saturating_sub(needed);
     let silent = Vec::from_iter(voters.iter().filter(|it| !it.alive).map(|it| it.id.as_str()));
     match (silent.first(), all) {

@@ -269,7 +269,7 @@ mod tests {
             (&[&root, &first, &second], &[]),
             (
                 &[&first, &second],
-                &["WRONG in shards 1 and 2, 2 of 3 voters are reachable, 2 are needed; \
+                &["WRONG in shards 1 and 2, 2 of 3 voters are reachable, the quorum is 2; \
                    unreachable: n3"],
             ),
             (
@@ -316,7 +316,9 @@ mod tests {
                     "shard2_placement:n1",
                     "shard3_placement:n1",
                 ],
-                &["WRONG in shard 1, 2 of 3 voters are reachable, 2 are needed; unreachable: n3"],
+                &[
+                    "WRONG in shard 1, 2 of 3 voters are reachable, the quorum is 2; unreachable: n3",
+                ],
             ),
             (
                 &["maxmemory:1024", "shard2_data_bytes:400", "shard2_used_memory:400"],

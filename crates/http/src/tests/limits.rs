@@ -247,7 +247,7 @@ fn the_reference_states_the_limits_in_force() {
         format!("| a key | {} KiB", limits::KEY_BYTES_MAX / 1024),
         format!("| a value | {} |", mebibytes(limits::VALUE_BYTES_MAX)),
         format!("| a JSON body | {} |", mebibytes(limits::COMMAND_BYTES_MAX)),
-        format!("| a request's head | {} KiB", limits::HTTP_HEADER_BYTES_MAX / 1024),
+        format!("| the request line and headers | {} KiB", limits::HTTP_HEADER_BYTES_MAX / 1024),
         format!("all connections | {} |", mebibytes(limits::PENDING_BYTES_MAX)),
     ] {
         assert!(crate::index::REFERENCE.contains(&row), "{row}");

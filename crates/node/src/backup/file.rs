@@ -87,7 +87,7 @@ pub enum BackupError {
     #[error("can't read the backup: {0}")]
     Io(#[source] io::Error),
     /// The file is not a Quorate backup.
-    #[error("this file is not a Quorate backup")]
+    #[error("this file is not a Quorate backup; to load an RDB file, use `quorate import`")]
     Foreign,
     /// The file contains archived log entries instead of a full backup.
     #[error(

@@ -283,10 +283,7 @@ impl Writes {
                 self.put_back(sent.batch, 0);
             }
         }
-        let unknown = Error::unknown(
-            "no majority confirmed this write in time; it may have been applied, or may still be \
-             applied later",
-        );
+        let unknown = Error::unknown("no majority confirmed this write in time");
         let unknown = if planted::is(Planted::TimeoutIsNotApplied) {
             Error::not_applied("no majority confirmed this write in time")
         } else {
