@@ -148,7 +148,7 @@ Redis as follows:
   `SCRIPT LOAD`. Each of these two sets is also limited to a sixteenth of `maxmemory`. Scripts that have not been used recently are evicted first. `EVAL_RO`
   does not cache its script, and `EVALSHA_RO` does not mark a script as recently used.
 - At the memory limit, a script that has already started writing can continue to write, but only [up to a limit](memory.md#the-memory-limit).
-- The writes and the reply of one script are limited to 48 MiB in total. Scripts that are sent at the same time share this limit. A script that exceeds the
+- The writes and the reply of one script are limited to 48 MiB in total. Until all members run 0.4 or later, scripts can share it. A script that exceeds the
   limit fails and changes nothing.
 - Messages that a script publishes are delivered after the script's writes have been applied. In a transaction that contains scripts, `PUBLISH` is also executed
   as a script, so that all messages stay in order.
