@@ -201,7 +201,7 @@ fn a_script_an_import_and_the_lack_of_a_leader_show_until_they_end() {
     has_ended(&cluster, "script-busy");
 
     cluster.tell(0, &["VKV.IMPORT", "BEGIN", "9"]);
-    shows(&cluster, "importing", "an import from etcd has not finished", || ());
+    shows(&cluster, "importing", "an import from etcd has not ended", || ());
     cluster.tell(0, &["VKV.IMPORT", "ABORT"]);
     has_ended(&cluster, "importing");
 
@@ -254,7 +254,7 @@ fn no_command_takes_a_place_on_another_machine_for_a_relative_path() {
         (&["backup", "list"], "s3://BUCKET/PREFIX"),
         (&["backup", "verify"], "s3://BUCKET/PREFIX"),
         (&["backup", "restore", "--data-dir", "d", "--id", "n1"], "s3://BUCKET/PREFIX"),
-        (&["export"], "a pipe"),
+        (&["export"], "pipe the output"),
     ];
     for (words, other_form) in commands {
         for place in ["nas:/srv/backups", "backup@nas:/srv", "arn:aws:s3:::bucket"] {

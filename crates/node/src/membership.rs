@@ -261,7 +261,8 @@ impl Membership {
         let gossip = &health.gossip;
         self.confirm_departures(replica);
         self.zones.on_tick(local, replica);
-        if local.is_shard() || replica.members().policy().is_some() {
+        let has_backups = health.archive.coverage.has_location();
+        if local.is_shard() || replica.members().policy().is_some() || has_backups {
             self.stalls.observe(replica, gossip);
         }
         self.healing.observe(replica, health, &self.stalls);

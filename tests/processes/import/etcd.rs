@@ -103,7 +103,7 @@ fn keys_arrive_with_their_revisions_versions_and_leases() {
         cluster.tell(0, &["VKV.IMPORT", "BEGIN", "9"]);
         cluster.tell(0, &["VKV.IMPORT", "ADD", "9", "KEY", "left", "", "2", "2", "1", "0"]);
         let advice = quorate::run(&["doctor", "--addr", addr]).out;
-        assert!(advice.contains("an import from etcd has not finished"), "{advice}");
+        assert!(advice.contains("an import from etcd has not ended"), "{advice}");
 
         let report = quorate::json(&import);
         assert_eq!([&report["revision"], &report["leases"]], [&json!("14"), &json!(2)]);

@@ -112,9 +112,9 @@ fn rebuilding_the_only_node_with_backup_settings_under_its_name_raises_an_alarm(
     });
     cluster.kill(&[0]);
     wait_for_alarm(&cluster, second, "backup-overdue", "no reachable member has backup-to");
-    done(&["member", "remove", "n1", "--addr", cluster.addr(second)]);
     cluster.recipe_mut(0).data_dir = cluster.dir().join("rebuilt");
-    cluster.recipe_mut(0).flags = vec!["--join".to_owned(), cluster.addr(second).to_owned()];
+    cluster.recipe_mut(0).flags =
+        ["--replace-lost", "--join", cluster.addr(second)].map(str::to_owned).to_vec();
     cluster.restart(0);
     cluster.wait_for_voters(3);
     let rejoined = std::time::Instant::now();

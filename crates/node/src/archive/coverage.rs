@@ -64,6 +64,11 @@ impl Coverage {
         self.locations.insert(node, (now, location));
     }
 
+    /// True if any member currently reports a backup location.
+    pub(crate) fn has_location(&self) -> bool {
+        !self.locations.is_empty()
+    }
+
     pub(super) fn on_tick(
         &mut self,
         local: &LocalNode,
@@ -220,7 +225,7 @@ impl Node {
     /// True if this node or a reachable member is configured with a backup location.
     #[doc(hidden)]
     pub fn cluster_has_backup_location(&self) -> bool {
-        !self.driver.borrow().health.archive.coverage.locations.is_empty()
+        self.driver.borrow().health.archive.coverage.has_location()
     }
 
     /// Returns the shards that have no member uploading to this node's archive location. Call this

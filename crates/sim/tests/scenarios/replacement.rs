@@ -159,7 +159,7 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
         let mut sim = in_zones(
             1,
             1,
-            |_| (),
+            |spec| spec.may_grow = true,
             |_, config| {
                 config.pace.tick = Duration::from_millis(50);
                 config.entries_kept = 4;

@@ -134,7 +134,7 @@ fn cause_and_advice(
             "send SCRIPT KILL to any node",
         ),
         AlarmKind::Importing => plain(
-            "an import from etcd has not finished",
+            "an import from etcd has not ended",
             "wait for `quorate import`; if it was killed, run it again, or send VKV.IMPORT ABORT",
         ),
         AlarmKind::RaisedByHand => {
