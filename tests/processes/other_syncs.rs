@@ -319,7 +319,7 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
         told.then_some(()).ok_or_else(|| format!("{found:?}"))
     });
     let ready = http::get(cluster.addr(0), "/readyz?verbose").unwrap().text();
-    assert!(ready.contains("reads only: for"), "{ready}");
+    assert!(ready.contains("reads only: the storage engine"), "{ready}");
     cluster.wait_for_log(0, "the engine takes no writes");
     crate::alarms::shows(&cluster, "disk-stalled", "disk writes are stalled on n1", || ());
     assert_eq!(cluster.ask::<usize>(0, &["STRLEN", "key0"]), value.len());

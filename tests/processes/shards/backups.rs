@@ -300,7 +300,9 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
     let of_shard = format!("archive-{}-", cluster_of_shard(root, ShardId(4)));
     let lost = names(dir.path()).into_iter().filter(|name| name.starts_with(&of_shard));
     lost.for_each(|name| fs::remove_file(dir.path().join(name)).unwrap());
-    let [flush, _] = &log(&[place], &["--command", "flushall"])[0];
+    let listed = run(&["backup", "log", place, "--command", "flushall"]);
+    assert!(listed.code == Some(1) && listed.err.contains("are missing"), "{listed:?}");
+    let flush = listed.out.split(' ').next().unwrap();
     let said = not_restored(&[place, "--before", flush]);
     assert!(said.contains("shard 4 has no flush within 10 s"), "{said}");
 }

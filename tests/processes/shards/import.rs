@@ -186,7 +186,10 @@ fn a_cluster_moves_to_shards_and_to_another_number_of_them_as_the_manual_says() 
         let missing = backups::import(&new, &[&file, "--missing"]);
         assert_eq!(counts(&missing, "restored left_alone"), json!([5, 1]));
         let notes = missing["notes"].to_string();
-        assert!(notes.contains("\"1 versioned keys") && notes.contains("\"1 libraries"), "{notes}");
+        assert!(
+            notes.contains("\"1 versioned keys") && notes.contains("\"1 function libraries"),
+            "{notes}"
+        );
         let checked = backups::import(&new, &[&file, "--check"]);
         assert_eq!(counts(&checked, "missing different equal"), json!([0, 1, 5]));
         assert_eq!(backups::import(&new, &[&file, "--merge"])["restored"], 6);
