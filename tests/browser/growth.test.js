@@ -22,7 +22,10 @@ test("the first split shows while it waits and when it has ended, and so does a 
   // A split needs all its machines, so the growth stays in view while one of them is down.
   await own.ask("v1/cluster/shards/grow", post({ shards: 2 }));
   await absent.kill();
-  await sees(changes, new RegExp(`The split waits: .*${absent.id} (does not answer|is unreachable)`));
+  await sees(
+    changes,
+    new RegExp(`The split waits: .*${absent.id} (does not answer|is unreachable)`),
+  );
   await checkLooks(page, "split");
   absent.start();
   await sees(events, "shard 2 serves the slots");
