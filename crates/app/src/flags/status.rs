@@ -19,8 +19,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
         member at its own address, and marks members that do not respond. Alarms in the output \
         explain why writes are rejected or backups are at risk.\n\n\
         Exit codes: 0 if the node serves clients and the cluster and all shards have a leader, \
-        1 otherwise, 2 for a usage error. Alarms do not affect the exit code; use `quorate doctor` to \
-        fail on an alarm.\n\n\
+        1 otherwise, 2 for a usage error. Alarms do not affect the exit code; use `quorate doctor` \
+        to fail on an alarm.\n\n\
         Flags can also be set through environment variables, such as QUORATE_ADDR for --addr.",
     env_prefix: "QUORATE_",
     families: &[
