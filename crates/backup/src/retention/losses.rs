@@ -192,8 +192,8 @@ mod tests {
         assert!(kept.len() == 4 * LOSSES_MAX && kept.contains(&51), "{kept:?}");
     }
 
-    /// Tries every history of six backups with four sizes, every small `backup-keep`, and every
-    /// choice of one file that cannot be decoded.
+    /// Tries every history of six backups with four sizes, and every small `backup-keep`. If the
+    /// loss is complete before the first backup expires, each file is also made unreadable in turn.
     #[test]
     fn the_backup_before_the_first_loss_survives_a_short_retention_and_one_unreadable_file() {
         for history in 0..4_usize.pow(5) {

@@ -31,7 +31,7 @@ const REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// A cluster whose last scheduled backup is older than this no longer expects backups.
 const EXPECTED_FOR: Duration = Duration::from_hours(30 * 24);
 
-/// A backup or archiving duty that no reachable member is configured to perform.
+/// A backup or archiving duty that no reachable member is configured and able to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lapse {
     Backups,
@@ -184,7 +184,7 @@ impl Coverage {
     }
 
     /// Returns the cause and the advice for an alarm, if a group is not archived because none of
-    /// its reachable members has the archive settings.
+    /// its reachable members both has the archive settings and stores new entries.
     pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
         if self.lapses.contains(&Lapse::StalledArchivers) {
             let cause = "writes are no longer archived, because every member with archive-every \
