@@ -645,7 +645,7 @@ impl Group {
     /// to commands that free some.
     pub fn is_short(&self) -> bool {
         let log = self.log.borrow();
-        self.lacks_space() || (log.is_disk_full() && !log.fits(2 * ordinary(&log)))
+        self.lacks_space() || (log.is_disk_full() && !log.fits(low_space_bytes(&log)))
     }
 
     fn check_leading(&self) -> Result<(), ProposeError> {
@@ -739,6 +739,15 @@ fn no_space(log: &Log) -> ProposeError {
 /// segment.
 fn ordinary(log: &Log) -> u64 {
     ORDINARY_BYTES.min(log.usual_bytes().min(log.batch_bytes_max()) / ORDINARY_PART)
+}
+
+/// A log that can't grow is nearly full once less than this remains. A proposal needs its own size
+/// plus the grant of [`Group::accepts`], so a lower threshold lets large writes fail unreported.
+///
+/// The threshold ignores rejected proposals. Only the leader sees those, so voters with equally
+/// full disks would appear healthy, and would take turns as the leader.
+fn low_space_bytes(log: &Log) -> u64 {
+    (4 * ordinary(log)).min(2 * ORDINARY_BYTES)
 }
 
 const ORDINARY_BYTES: u64 = 2 * 1024 * 1024;

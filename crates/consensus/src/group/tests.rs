@@ -22,7 +22,11 @@ fn started(seed: u64, later: Duration) -> Group {
 }
 
 fn started_as(node: NodeId, seed: u64, later: Duration) -> Group {
-    let (mut log, _) = World::new().open().unwrap();
+    started_in(&World::new(), node, seed, later)
+}
+
+fn started_in(world: &World, node: NodeId, seed: u64, later: Duration) -> Group {
+    let (mut log, _) = world.open().unwrap();
     let entry = LogEntry {
         index: Index(1),
         term: Term(1),
@@ -288,4 +292,24 @@ fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
     needs_the_first(group, 3);
     assert!(group.take_fetches(|_| true).is_empty());
     assert_eq!(group.take_fetches(|node| node == NodeId(2)).len(), 1);
+}
+
+/// The proportions are those of a write of 1 MiB and the smallest default segment.
+#[test]
+fn a_full_disk_is_reported_before_a_write_of_a_quarter_segment_is_rejected() {
+    let mut world = World::new();
+    world.config.segment_bytes = 64 * 1024;
+    let group = started_in(&world, NodeId(1), 1, Duration::ZERO);
+    world.leave_free(8_000);
+    let mut index = Index(1);
+    while !group.is_short() {
+        index = index.next();
+        assert!(index.0 < 200, "two segments hold fewer entries");
+        let data = vec![1_u8; 1000].into();
+        let entries = vec![LogEntry { index, term: Term(1), kind: message::kind::NORMAL, data }];
+        let batch = LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() };
+        write(&mut group.log().borrow_mut(), batch);
+    }
+    let log = group.log().borrow();
+    assert!(log.fits(ordinary(&log) + world.config.segment_bytes / 4));
 }

@@ -118,6 +118,11 @@ impl World {
         Log::open(&self.env(), Path::new(DIR), self.config)
     }
 
+    /// Shrinks the disk so that only `bytes` remain free.
+    pub(crate) fn leave_free(&self, bytes: u64) {
+        self.disk.set_capacity(self.disk.used() + bytes);
+    }
+
     pub(super) fn pass(&self, duration: Duration) {
         let ms = u64::try_from(duration.as_millis()).unwrap();
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
