@@ -163,6 +163,8 @@ pub struct Status {
     pub trouble: Option<String>,
     /// The seed nodes that belong to other clusters, with their addresses and clusters.
     pub other_clusters: Option<String>,
+    /// On the leader: the last node whose join request was recently rejected, and the reason.
+    pub rejected_join: Option<String>,
     /// Describes the members that cannot catch up, the cause and a remedy. The leader sends this
     /// text to all members.
     pub not_catching_up: Option<String>,

@@ -203,6 +203,16 @@ fn fence_node(driver: &mut Driver, by: ClusterId) {
 /// The request may succeed on a retry, or may already have succeeded. A permanent rejection is
 /// returned as `AdminReply::Refused` instead of an error.
 pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
+    let name = info.name.clone();
+    let outcome = admit_or_forward(driver, info).await;
+    let Driver { replica, health, .. } = &mut *driver.borrow_mut();
+    if replica.is_leading() {
+        health.rejected_join.record(name, &outcome, replica.now());
+    }
+    outcome
+}
+
+async fn admit_or_forward(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
     if let Some(reason) = join_memory::refusal(driver, &info).await? {
         return refused(reason);
     }

@@ -9,6 +9,7 @@ pub(crate) mod gossip;
 pub(crate) mod gossip_interval;
 pub(crate) mod isolation;
 pub(crate) mod machines;
+pub(crate) mod rejected_join;
 pub(crate) mod round_trips;
 pub(crate) mod split_brain;
 
@@ -20,6 +21,7 @@ use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
 use crate::health::gossip_interval::GossipInterval;
 use crate::health::isolation::Isolation;
+use crate::health::rejected_join::RejectedJoin;
 use crate::health::round_trips::RoundTrips;
 use crate::health::split_brain::SplitBrain;
 use crate::shards::reports::Reports;
@@ -34,6 +36,7 @@ pub(crate) struct Health {
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,
     pub(crate) isolation: Isolation,
+    pub(crate) rejected_join: RejectedJoin,
     pub(crate) round_trips: RoundTrips,
     pub(crate) split_brain: SplitBrain,
     pub(crate) gossip_interval: GossipInterval,

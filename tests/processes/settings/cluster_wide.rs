@@ -76,6 +76,10 @@ fn a_node_with_less_memory_joins_only_after_the_operator_lowers_the_limit() {
         fill(&cluster);
         let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "8mb"]);
         cluster.wait_for_log(small, "would lower the cluster's max-memory from 64mb to 8mb");
+        until("the doctor reports the rejected join", LONG, || {
+            let out = run(&cluster, 0, &["doctor"]).out;
+            if out.contains("n4 could not join: n4 would lower") { Ok(()) } else { Err(out) }
+        });
         assert_eq!(cluster.status(0).unwrap().names().len(), 3);
         done(&cluster, 0, &["config", "set", "max-memory", "56mb"]);
         cluster.wait_for_voters(4);

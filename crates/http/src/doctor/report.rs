@@ -117,6 +117,8 @@ pub struct Report {
     pub trouble: String,
     /// Its peers that are in other clusters; empty if there are none.
     pub other_clusters: String,
+    /// The last join request that it has recently rejected; empty if there is none.
+    pub rejected_join: String,
     /// No key expires, because an import has not ended.
     pub holds_expiry: bool,
     /// Versioned keys are refused, because an import from etcd has not ended.
@@ -192,6 +194,7 @@ impl Report {
             disk_slow: text(&status.disk_slow),
             trouble: text(&status.trouble),
             other_clusters: text(&status.other_clusters),
+            rejected_join: text(&status.rejected_join),
             holds_expiry: status.holds_expiry,
             imports_versioned: status.imports_versioned,
             backup: status.backup.clone(),
@@ -238,6 +241,7 @@ impl Report {
                 "disk_slow" => value.clone_into(&mut report.disk_slow),
                 "trouble" => value.clone_into(&mut report.trouble),
                 "other_clusters" => value.clone_into(&mut report.other_clusters),
+                "rejected_join" => value.clone_into(&mut report.rejected_join),
                 "can_evict" => report.can_evict = value == "1",
                 "expiry_held" => report.holds_expiry = value == "1",
                 "versioned_importing" => report.imports_versioned = value == "1",
@@ -279,12 +283,10 @@ impl Report {
                     let (expires, file) = value.strip_prefix("expires=")?.split_once(",file=")?;
                     report.certificates.push((file.to_owned(), expires.parse().ok()?));
                 }
-                _ => {
-                    let number = name.strip_prefix("member").and_then(|n| n.parse::<u64>().ok());
-                    if number.is_some() {
-                        report.members.push(Member::parse(value)?);
-                    }
+                _ if name.strip_prefix("member").is_some_and(|n| n.parse::<u64>().is_ok()) => {
+                    report.members.push(Member::parse(value)?);
                 }
+                _ => {}
             }
         }
         report.shards = Shard::parse_all(text, &report.id)?;

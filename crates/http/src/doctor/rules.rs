@@ -63,6 +63,10 @@ pub fn of_member(report: &Report) -> Vec<Finding> {
     if let Some((found, advice)) = report.split() {
         findings.push(Finding::new(&format!("{} peers", report.id), State::Wrong, found, advice));
     }
+    if !report.rejected_join.is_empty() {
+        let advice = "fix the reported cause, or stop the node if it should not join";
+        findings.push(Finding::new("joins", State::Advice, &report.rejected_join, advice));
+    }
     findings.push(disk_of(report));
     findings.extend(limits_of(report));
     findings.extend(certificates_of(report));

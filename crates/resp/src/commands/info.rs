@@ -459,6 +459,9 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("disk_slow", one_line(status.disk_slow.as_deref().unwrap_or_default()));
     lines.put("trouble", one_line(status.trouble.as_deref().unwrap_or_default()));
     lines.put("other_clusters", one_line(status.other_clusters.as_deref().unwrap_or_default()));
+    if let Some(rejection) = &status.rejected_join {
+        lines.put("rejected_join", one_line(rejection));
+    }
     lines.put("expiry_held", u8::from(status.holds_expiry));
     if status.imports_versioned {
         lines.put("versioned_importing", 1);
