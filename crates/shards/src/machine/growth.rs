@@ -38,7 +38,7 @@ type Outcome = Result<AdminReply, Error>;
 
 /// How long an operation waits for status reports: either the first report of a new node or shard,
 /// or a report that shows newly freed capacity.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const IMPORTING: &str = "an import has not finished, and a split would interrupt it. Wait for the \
     import to finish, or abandon it with IMPORT END";

@@ -14,9 +14,9 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::{BUSY, Layout, NO_SHARDS};
 
-use super::growth::await_reports;
+use super::growth::{REPORT_TIMEOUT, await_reports};
 use super::overview::ClusterOverview;
-use super::placement::{Cluster, Moment};
+use super::placement::{Cluster, Eligibility, Host, Moment, NOT_REPORTED};
 use super::watchdog::Watchdog;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
@@ -34,12 +34,11 @@ impl Machine {
     /// failures, and a cluster without a member policy receives the default policy.
     ///
     /// # Errors
-    /// The cluster has no shards, the root group cannot be read or updated, or a shard has not
-    /// reported its status yet.
+    /// The cluster has no shards, the root group cannot be read or updated, or a shard or a
+    /// reachable node has not reported its status yet.
     pub async fn balance(&self, dry_run: bool) -> Result<Vec<Move>, Error> {
         self.root().catch_up().await?;
-        // Wait for missing status reports, or the plan would ignore a node that has just joined.
-        await_reports(&self.0.env, self.root()).await;
+        self.await_nodes().await;
         let overview = self.current_overview().await?;
         if overview.shards().next().is_none() {
             return Err(Error::not_applied(NO_SHARDS));
@@ -52,6 +51,13 @@ impl Machine {
             )));
         }
         let before = overview.cluster();
+        if let Some((name, _)) =
+            before.hosts.iter().find(|(_, host)| is_unavailable(host) && host.is_unreported)
+        {
+            return Err(Error::not_applied(format!(
+                "{name} {NOT_REPORTED}; retry, or stop {name} to balance without it"
+            )));
+        }
         let lane = self.0.env.tasks.lane("placement");
         let plan = move || {
             let mut after = before.clone();
@@ -76,6 +82,18 @@ impl Machine {
             Ok(next)
         };
         refusal_to_error(self.change_layout(enqueue).await?).map(|()| moves)
+    }
+
+    /// Waits for missing status reports and unreachable nodes, or until a timeout. A node that has
+    /// just joined or restarted can be ready for clients before this node has connected to it.
+    async fn await_nodes(&self) {
+        let clock = &self.0.env.clock;
+        let deadline = clock.now() + REPORT_TIMEOUT;
+        await_reports(&self.0.env, self.root()).await;
+        while clock.now() < deadline && self.overview().cluster().hosts.values().any(is_unavailable)
+        {
+            clock.sleep(REPORT_EVERY).await;
+        }
     }
 
     /// Sends an administrative request to the root group, and retries while the group is busy. The
@@ -130,6 +148,10 @@ pub(super) async fn change_layout(
         }
         env.clock.sleep(REPORT_EVERY / 4).await;
     }
+}
+
+fn is_unavailable(host: &Host) -> bool {
+    host.eligibility == Eligibility::Unavailable
 }
 
 fn refusal_to_error(reply: AdminReply) -> Result<(), Error> {

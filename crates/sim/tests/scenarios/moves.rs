@@ -136,6 +136,15 @@ fn info(sim: &mut Sim, number: u64, section: &str) -> String {
 }
 
 #[test]
+fn a_balance_includes_a_node_that_has_just_started() {
+    let mut sim = placed(1, &[4], |_, _| ());
+    sim.stop(4, Kill::Process);
+    sim.run_for(Duration::from_secs(1));
+    sim.start(4);
+    assert_ne!(balance(&mut sim, "BALANCE DRY"), 0);
+}
+
+#[test]
 fn four_shards_go_from_three_machines_to_six_and_back() {
     let mut sim = three(1, |_, _| ());
     add(&mut sim, &[4, 5, 6]);
