@@ -269,6 +269,14 @@ fn retention_leaves_each_shard_the_entries_after_the_oldest_backup_and_a_shutdow
     let has_all = |shard: &Value| shard["backups"] == oldest;
     assert!(verified["shards"].as_array().unwrap().iter().all(has_all), "{verified}");
     assert_eq!(values(&restored(&[place, "--until", "end"], &[]), 0), ["3"; 4]);
+    let data = cluster.dir().join("totals");
+    let node = ["--data-dir", data.to_str().unwrap(), "--id", "n1"];
+    let totals = json(&[&["backup", "restore", place, "--until", "end"][..], &node].concat());
+    let shards = totals["shards"].as_array().unwrap();
+    let replayed: u64 = shards.iter().map(|it| it["replayed"].as_u64().unwrap()).sum();
+    assert!(totals["replayed"].as_u64() >= Some(replayed), "{totals}");
+    let last_write_ms = shards.iter().filter_map(|it| it["last_write_ms"].as_u64()).max();
+    assert!(totals["last_write_ms"].as_u64() >= last_write_ms, "{totals}");
 }
 
 #[test]

@@ -36,12 +36,15 @@ pub(super) fn restore(
     let restored = make_node((env, config), ("the replayed state", state.open()?), end)?;
     let Built { header, digest, ref backup, entries, end, .. } = state.built.root;
     let shards = &state.built.shards;
+    let replayed = entries + shards.iter().map(|shard| shard.entries).sum::<u64>();
+    let shard_times = state.contents.shards.iter().map(|part| part.state.at_ms);
+    let last_write_ms = shard_times.fold(header.timestamp_ms, u64::max);
     let mut facts = vec![
         ("file", place::within(&*destination, backup).into()),
         ("cluster", header.cluster.to_string().into()),
-        ("replayed", entries.into()),
+        ("replayed", replayed.into()),
         ("index", header.index.0.into()),
-        ("last_write_ms", header.timestamp_ms.into()),
+        ("last_write_ms", last_write_ms.into()),
         ("digest", format!("{digest:016x}").into()),
         ("keys", restored.verified.keys.into()),
         ("versioned_keys", restored.verified.versioned_keys.into()),
