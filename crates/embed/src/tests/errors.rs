@@ -95,6 +95,15 @@ fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
 }
 
 #[test]
+fn the_only_voter_rejects_a_leadership_transfer() {
+    run(async {
+        let node = alone().await;
+        let error = node.store().transfer_leadership(None).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Rejected, "{error}");
+    });
+}
+
+#[test]
 fn a_wait_for_what_does_not_come_ends_with_the_timeout() {
     run(async {
         let node = alone().await;

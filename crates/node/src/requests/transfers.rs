@@ -64,6 +64,10 @@ impl Transfers {
         reply_to: oneshot::Sender<Outcome>,
     ) {
         let target = match to {
+            None if replica.group().is_some_and(quorate_consensus::Group::is_alone) => {
+                let why = "the leader is the only voter; add or promote another voter first";
+                return respond(reply_to, refused(why));
+            }
             None => gossip.best_successor(replica),
             Some(name) => match replica.members().find(name) {
                 None => {
