@@ -63,6 +63,7 @@ impl Plan {
             max_age: self.retention.age,
             keep_daily: self.retention.daily,
             keep_weekly: self.retention.weekly,
+            keep_before_loss: Some(self.retention.before_loss),
             archive_every: self.archive_every,
         }
     }

@@ -36,6 +36,9 @@ pub struct Schedule {
     pub keep_daily: usize,
     /// The number of weeks for which one additional backup per week is retained.
     pub keep_weekly: usize,
+    /// How long the last backup before a large loss of keys is retained. `None` if the node does
+    /// not report this setting, as in releases up to 0.4.0.
+    pub keep_before_loss: Option<Duration>,
     /// How often the log is added to the archive; `None` if there is no archive.
     pub archive_every: Option<Duration>,
 }

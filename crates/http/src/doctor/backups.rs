@@ -33,6 +33,9 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
         "keep" => schedule.keep = value.parse().ok()?,
         "keep_daily" => schedule.keep_daily = value.parse().ok()?,
         "keep_weekly" => schedule.keep_weekly = value.parse().ok()?,
+        "keep_before_loss_ms" => {
+            schedule.keep_before_loss = Some(Duration::from_millis(value.parse().ok()?));
+        }
         "max_age_ms" => schedule.max_age = Some(Duration::from_millis(value.parse().ok()?)),
         "last_place" => history.last.get_or_insert_default().place = text,
         "overdue" => *is_overdue = value == "1",
@@ -93,6 +96,8 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     let Some(BackupStatus { schedule: its, .. }) = &other.backup else {
         return Some(format!("{} has no backup schedule, but {id} has one", other.id));
     };
+    // Releases up to 0.4.0 don't have this setting, so an operator could not make it equal.
+    let before_loss = its.keep_before_loss.zip(schedule.keep_before_loss);
     let settings = [
         ("backup-to", its.destination != schedule.destination),
         ("s3-endpoint", its.endpoint != schedule.endpoint),
@@ -101,6 +106,7 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
         ("backup-keep", its.keep != schedule.keep),
         ("backup-keep-daily", its.keep_daily != schedule.keep_daily),
         ("backup-keep-weekly", its.keep_weekly != schedule.keep_weekly),
+        ("backup-keep-before-loss", before_loss.is_some_and(|(theirs, own)| theirs != own)),
         ("backup-max-age", its.max_age != schedule.max_age),
         ("archive-every", its.archive_every != schedule.archive_every),
     ];
@@ -243,6 +249,12 @@ mod tests {
             (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
             (&[good, &with("archive_every_ms:1")], State::Advice, "differ in archive-every"),
             (&[good, &with("keep_daily:7")], State::Advice, "differ in backup-keep-daily"),
+            (&[good, &with("keep_before_loss_ms:0")], State::Well, "is f"),
+            (
+                &[&with("keep_before_loss_ms:0"), &with("keep_before_loss_ms:1000")],
+                State::Advice,
+                "differ in backup-keep-before-loss",
+            ),
             (&[&with("keep:1"), &failed], State::Wrong, "differ in backup-keep"),
             (&[&old], State::Advice, "format 3"),
         ] {

@@ -389,6 +389,9 @@ fn backups(lines: &mut Lines, backup: &BackupStatus) {
     lines.put("backup_keep", backup.schedule.keep);
     lines.put("backup_keep_daily", backup.schedule.keep_daily);
     lines.put("backup_keep_weekly", backup.schedule.keep_weekly);
+    if let Some(time) = backup.schedule.keep_before_loss {
+        lines.put("backup_keep_before_loss_ms", time.as_millis());
+    }
     if let Some(age) = backup.schedule.max_age {
         lines.put("backup_max_age_ms", age.as_millis());
     }
