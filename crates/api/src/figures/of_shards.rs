@@ -72,7 +72,7 @@ fn layout(figures: &mut Figures, status: &Status) {
     figures.gauge("layout_shards", "Number of shards in the cluster.", status.shards.len());
     let help = "Version of the shard layout. Increases with each recorded split or move step.";
     figures.gauge("layout_version", help, layout.version);
-    let help = "Splits and replica moves in progress or queued, and obstacles that block them.";
+    let help = "Number of running or waiting shard splits and moves, and of obstacles, by kind.";
     figures.begin("layout_changes", Kind::Gauge, help);
     let (begun, planned) = (status.begun_moves().count(), usize::from(layout.split.is_some()));
     let lacking = usize::from(layout.wanted_shards).saturating_sub(status.shards.len() + planned);
