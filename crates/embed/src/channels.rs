@@ -63,7 +63,8 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the channel name or the payload is too long, or if the channel
-    /// is reserved for Sentinel events. See [`Error`] for other failures.
+    /// is reserved for Sentinel events. Returns [`Error::Unknown`] if [`Store::timeout`] expires;
+    /// the message may still be delivered. See [`Error`] for other failures.
     pub async fn publish(
         &self,
         channel: impl AsRef<[u8]>,
@@ -77,7 +78,7 @@ impl Store {
             )));
         }
         let message = quorate_api::Message { topic, payload: Bytes::copy_from_slice(payload) };
-        self.ask(|answer| Request::Publish(message, answer)).await?
+        self.ask(|answer| Request::Publish(message, self.patience(), answer)).await?
     }
 
     /// Subscribes to `channels`. The subscription receives the messages that are published after
@@ -113,7 +114,7 @@ impl Store {
             names.into_iter().map(|name| topic(kind, name.as_ref())).collect();
         let topics = topics?;
         let (sender, messages) = mpsc::channel(ON_THE_WAY_MAX);
-        self.ask(|answer| Request::Subscribe(topics, sender, answer)).await??;
+        self.ask(|answer| Request::Subscribe(topics, self.patience(), sender, answer)).await??;
         Ok(Subscription { store: self.clone(), messages })
     }
 }

@@ -77,9 +77,14 @@ pub(crate) enum Request {
     /// Starts a task.
     Run(Box<dyn FnOnce(Local) -> Task + Send>),
     /// Answers with the number of subscribers.
-    Publish(quorate_api::Message, oneshot::Sender<Result<usize, Error>>),
+    Publish(quorate_api::Message, Duration, oneshot::Sender<Result<usize, Error>>),
     /// First answers, then sends everything that is published to these topics.
-    Subscribe(Vec<Topic>, mpsc::Sender<Result<Message, Error>>, oneshot::Sender<Result<(), Error>>),
+    Subscribe(
+        Vec<Topic>,
+        Duration,
+        mpsc::Sender<Result<Message, Error>>,
+        oneshot::Sender<Result<(), Error>>,
+    ),
 }
 
 /// The end for the handles.
@@ -104,7 +109,7 @@ pub(crate) async fn serve(
         let tasks = std::sync::Arc::clone(&env.tasks);
         tasks.spawn(match request {
             Request::Run(task) => task(local.clone()),
-            Request::Publish(message, answer) => {
+            Request::Publish(message, patience, answer) => {
                 let tell = |told: Answer| {
                     let count = told.map(|reply| match reply {
                         Reply::Int(count) => usize::try_from(count).unwrap_or_default(),
@@ -119,11 +124,17 @@ pub(crate) async fn serve(
                         tell(told);
                         continue;
                     }
-                    Told::Later(telling) => Box::pin(async move { tell(telling.await) }),
+                    Told::Later(telling) => Box::pin(async move {
+                        let timed_out = || Err(quorate_api::Error::unknown("publishing timed out"));
+                        tell(within(&env, patience, telling).await.unwrap_or_else(timed_out));
+                    }),
                 }
             }
-            Request::Subscribe(topics, messages, answer) => Box::pin(async move {
-                match subscribe(&env, &*api.channels(), &topics).await {
+            Request::Subscribe(topics, patience, messages, answer) => Box::pin(async move {
+                let timed_out = || Err(quorate_api::Error::not_applied("subscribing timed out"));
+                let result =
+                    within(&env, patience, subscribe(&env, &*api.channels(), &topics)).await;
+                match result.unwrap_or_else(timed_out) {
                     Ok(subscriber) => {
                         drop((answer.send(Ok(())), api, topics));
                         relay(subscriber, messages).await;
@@ -149,6 +160,17 @@ pub(crate) async fn serve(
             }),
         });
     }
+}
+
+/// The result of `doing`, or `None` if `timeout` expires first.
+async fn within<T>(env: &Env, timeout: Duration, doing: impl Future<Output = T>) -> Option<T> {
+    let mut timer = env.clock.sleep_until(env.clock.now() + timeout);
+    let mut doing = pin!(doing);
+    poll_fn(|cx| match doing.as_mut().poll(cx) {
+        Poll::Ready(result) => Poll::Ready(Some(result)),
+        Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
+    })
+    .await
 }
 
 /// The result of `doing`. `None` when the caller has gone first and needs no further attempt.

@@ -9,6 +9,7 @@ mod errors;
 mod life;
 mod members;
 mod once;
+mod pubsub_timeouts;
 mod versioned;
 
 use std::time::Duration;

@@ -1,0 +1,68 @@
+//! Tests that pub/sub requests time out, using a fake node whose pub/sub makes no progress.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::channels::{NoChannels, Told};
+use quorate_api::stub::Stub;
+use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::ErrorKind;
+use crate::errand::{self, Request};
+use crate::versioned::local::Local;
+
+struct Stalled;
+
+impl Channels for Stalled {
+    fn publish(&self, _: Message) -> usize {
+        0
+    }
+    fn send(&self, _: Message) -> Told {
+        Told::Later(Box::pin(std::future::pending()))
+    }
+    fn is_busy(&self) -> bool {
+        true
+    }
+    fn enter(&self) -> Box<dyn Subscriber> {
+        Box::new(NoChannels)
+    }
+    fn subscribers(&self, _: &Topic) -> usize {
+        0
+    }
+    fn topics(&self, _: TopicKind, _: Option<&[u8]>) -> Vec<Bytes> {
+        Vec::new()
+    }
+    fn counts(&self) -> TopicCounts {
+        TopicCounts::default()
+    }
+    fn key_events(&self) -> KeyEvents {
+        KeyEvents::default()
+    }
+}
+
+#[test]
+fn publishing_and_subscribing_end_at_the_timeout() {
+    let node = Rc::new(Stub { channels: Box::new(|| Rc::new(Stalled)), ..Stub::default() });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, async move {
+        let (requests, asked) = errand::channel();
+        let env = quorate_env::real::env();
+        let tasks = std::sync::Arc::clone(&env.tasks);
+        let local = Local { env, handle: quorate_api::handle::channel().0 };
+        tasks.spawn(Box::pin(errand::serve(local, node, Duration::ZERO, asked)));
+        let timeout = Duration::from_millis(1);
+        let topic = || Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
+
+        let message = Message { topic: topic(), payload: Bytes::new() };
+        let (answer, answered) = oneshot::channel();
+        drop(requests.send(Request::Publish(message, timeout, answer)).await);
+        assert_eq!(answered.await.unwrap().unwrap_err().kind(), ErrorKind::Unknown);
+
+        let (sender, _receiver) = mpsc::channel(1);
+        let (answer, answered) = oneshot::channel();
+        drop(requests.send(Request::Subscribe(vec![topic()], timeout, sender, answer)).await);
+        assert_eq!(answered.await.unwrap().unwrap_err().kind(), ErrorKind::NotApplied);
+    });
+}
