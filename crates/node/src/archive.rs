@@ -15,6 +15,7 @@ mod coverage;
 mod marks;
 mod report;
 mod schedule;
+mod shortfall;
 mod upload;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub(crate) use self::coverage::Coverage;
 use self::coverage::NO_ARCHIVE;
 use self::marks::Marks;
 use self::report::{Activity, Progress, Report};
+use self::shortfall::Shortfall;
 use crate::health::gossip_interval::GossipInterval;
 use crate::local::LocalNode;
 use crate::membership::stalls::Stalls;
@@ -52,12 +54,22 @@ const GRACE_MIN: Duration = Duration::from_secs(30);
 /// How long to wait for an unreachable member, which may have the only copy of unarchived entries,
 /// before accepting a gap in the archive.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the only archiving member may lack a committed entry before it records the entry as
+/// missing in the backup location.
+const SHORTFALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     /// A hash of the backup location. Reports that carry a different hash are ignored.
     location: u64,
     interval: Duration,
+}
+
+impl Setting {
+    /// How long an entry may remain unarchived before the archive is overdue.
+    fn overdue_after(self) -> Duration {
+        self.interval.saturating_add(self.interval.max(GRACE_MIN))
+    }
 }
 
 /// This member's most recent upload attempt, if it failed.
@@ -83,6 +95,7 @@ struct LocationState {
     /// Since when the next entry to archive has been missing from the logs of all reporting
     /// members.
     missing_since: Option<Mono>,
+    shortfall: Shortfall,
 }
 
 #[derive(Debug, Default)]
@@ -193,11 +206,14 @@ impl Archive {
         self.coverage.on_tick(local, replica, gossip_interval, table, stalls);
     }
 
+    /// Starts an upload attempt if one is due. `committed` is the highest index that another member
+    /// is known to have applied.
     pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
         gossip_interval: &GossipInterval,
+        committed: u64,
     ) {
         let Some(setting) = self.setting else { return };
         if replica.group().is_none() {
@@ -215,6 +231,11 @@ impl Archive {
             now.since(*at) < FRESH * gossip_interval.of(*node) && replica.is_reachable(*node)
         });
         state.marks.record(replica, Index(state.progress.settled));
+        // If another member archives too, allow it the usual time to upload the entries.
+        let timeout =
+            if state.reports.is_empty() { SHORTFALL_TIMEOUT } else { setting.overdue_after() };
+        let available = replica.applied().0.max(state.progress.settled);
+        state.shortfall.observe(available, committed, now, timeout);
         let is_lost = self.missing_entries(replica).is_some();
         self.state.missing_since = is_lost.then(|| self.state.missing_since.unwrap_or(now));
         if self.should_start_attempt(setting.interval, local, replica) {
@@ -342,7 +363,7 @@ impl Archive {
         (schedule, history): (&Schedule, &History),
         replica: &Replica,
     ) -> Option<ArchiveStatus> {
-        let interval = self.setting?.interval;
+        let overdue_after = self.setting?.overdue_after();
         let now = replica.now();
         let Progress { reach, settled, by } = self.state.progress;
         let last =
@@ -364,7 +385,7 @@ impl Archive {
             by: replica.members().get(by).map(|member| member.name.clone()).unwrap_or_default(),
             restorable,
             lag_ms: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
-            is_overdue: lapse.is_some() || lag > interval.saturating_add(interval.max(GRACE_MIN)),
+            is_overdue: lapse.is_some() || lag > overdue_after,
             gap: gap.filter(|gap| last.is_some_and(|last| last.index < gap.last)),
             shard_of_gap: None,
             failure: failures

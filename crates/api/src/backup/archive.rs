@@ -72,15 +72,14 @@ pub enum Errand {
         /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,
     },
-    /// In a sharded cluster, replaces the file that records the point up to which each Raft group's
-    /// archive is complete.
+    /// Replaces the file that records the point up to which each Raft group's archive is complete.
     StoreEnds {
         /// The cluster ID of the root group.
         cluster: String,
         /// The name of this node, used in the temporary file name.
         by: String,
-        /// For the root group and each shard, the index of an archived entry, and a time up to
-        /// which no client write has followed that entry.
+        /// For the root group and each shard, an index that the archive must reach, and a time up
+        /// to which no client write has followed that entry.
         ends: Vec<Point>,
         /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,

@@ -1,6 +1,6 @@
-//! Reads and writes the watermark (`.ends`) file of a sharded cluster, which records how far each
-//! Raft group's archive is complete. Only this file distinguishes an idle group from a group whose
-//! last archive files are missing.
+//! Reads and writes the watermark (`.ends`) file, which records how far each Raft group's archive
+//! is complete. Only this file distinguishes an idle group from a group whose last archive files
+//! are missing. An unsharded cluster has the file only after its archiving members have stalled.
 //!
 //! ```text
 //! "QUORENDS" | { index u64 | time u64 } ... (root group first)

@@ -27,8 +27,8 @@ pub struct Group {
     pub(super) backups: Vec<(Name, File)>,
     /// With shards: its state in each backup that can be read, by the file's name.
     pub(super) states: BTreeMap<String, Point>,
-    /// With shards: an entry that its archive has had, and a time up to which no write has
-    /// followed.
+    /// The group's watermark: an entry that its archive must reach and, with shards, a time up to
+    /// which no write has followed that entry.
     pub(super) end: Point,
 }
 
@@ -188,7 +188,8 @@ fn groups_with_ends(
     let shards = count_shards(destination, cluster, known)?;
     if shards == 0 {
         // The file names contain the root's indexes, so no backup has to be read.
-        return Ok(vec![Group { cluster: cluster.to_owned(), backups, ..Group::default() }]);
+        let end = Point { index: ends.first().map_or(0, |end| end.index), at_ms: 0 };
+        return Ok(vec![Group { cluster: cluster.to_owned(), backups, end, ..Group::default() }]);
     }
     let mut groups = Vec::from_iter((0..=shards).map(ShardId).map(|shard| Group {
         end: ends.get(usize::from(shard.0)).copied().unwrap_or_default(),

@@ -55,7 +55,9 @@ impl Archive {
         let now = replica.now();
         let state = &self.state;
         let is_draining = self.drain_index.is_some_and(|index| index.0 > state.progress.settled);
+        let is_watermark_due = state.shortfall.due().is_some();
         let is_due = is_draining
+            || is_watermark_due
             || state.progress.reach.is_none()
             || state.marks.age(now) >= interval
             || self.has_large_backlog(replica);
@@ -73,7 +75,7 @@ impl Archive {
         let waited = now.since(*self.state.due_since.get_or_insert(now));
         !is_backing_off
             && (is_draining || waited >= DELAY_PER_RANK * self.rank(local, replica))
-            && self.can_upload(replica)
+            && (is_watermark_due || self.can_upload(replica))
     }
 
     /// Returns the number of members that have priority over this member for the next upload.

@@ -104,6 +104,9 @@ impl Attempt {
     }
 
     async fn run(&self) -> Outcome<()> {
+        if let Some(index) = self.step(|archive, _| archive.state.shortfall.due())? {
+            return self.store_watermark(index).await;
+        }
         let (reach, verified_end) =
             self.step(|it, _| (it.state.progress.reach, it.state.verified_end))?;
         let Some(reported_end) = reach.map(|reach| reach.end.index) else {
@@ -147,6 +150,17 @@ impl Attempt {
         self.node.with(|it| it.local.identity.cluster.to_string())
     }
 
+    /// Records in the backup location that the archive is incomplete until it reaches `index`.
+    async fn store_watermark(&self, index: u64) -> Outcome<()> {
+        let by = self.node.with(|it| it.local.identity.name.clone());
+        let ends = vec![Point { index, at_ms: 0 }];
+        let (done, answer) = oneshot::channel();
+        let errand = Errand::StoreEnds { cluster: self.cluster(), by, ends, done };
+        self.errands.send(errand).await.map_err(|_| STOPPED)?;
+        answer.await.map_err(|_| STOPPED)??;
+        self.step(|archive, _| archive.state.shortfall.mark_recorded(index))
+    }
+
     /// Lists the backup location, and returns the index of the last archived entry.
     async fn find_end(&self) -> Outcome<u64> {
         let since = self.node.with(|Driver { local, replica, health, .. }| {
@@ -170,7 +184,9 @@ impl Attempt {
     async fn skip_housekeeping(&self) -> Outcome<bool> {
         let waiting = self.step(|archive, replica| {
             let settled = archive.state.progress.settled;
-            let may_be_idle = settled >= log_base(replica) && !archive.has_large_backlog(replica);
+            let may_be_idle = settled >= log_base(replica)
+                && !archive.has_large_backlog(replica)
+                && !archive.state.shortfall.expects_entries_after(archive.archived());
             may_be_idle.then(|| (Index(settled), replica.applied()))
         })?;
         let Some((mut after, last)) = waiting else { return Ok(false) };

@@ -145,7 +145,8 @@ impl Driver {
             &mut self.health;
         let stalls = &self.membership.stalls;
         archive.check_coverage(&self.local, &self.replica, gossip_interval, &reports.table, stalls);
-        archive.on_tick(&self.local, &mut self.replica, gossip_interval);
+        let committed = gossip.machines.highest_applied();
+        archive.on_tick(&self.local, &mut self.replica, gossip_interval, committed);
         alarms.on_tick(&self.local, &self.replica, gossip, isolation, archive, &reports.table);
         self.health.gossip.exchange(
             &self.local,

@@ -1,7 +1,7 @@
 //! Encodes and decodes the tagged sections at the end of a health report. From cluster format 4,
 //! they contain the memory pressure on the sender's node (`docs/decisions/0073`) and the inputs for
-//! the checks before the first shard split. Tag 1 is sent in sharded clusters, and tags 2 to 4 in
-//! unsharded clusters.
+//! the checks before the first shard split. Tag 1 is sent in sharded clusters, and tags 2 to 4 and
+//! 10 in unsharded clusters.
 //!
 //! ```text
 //! 1 | memory limit | bytes of the node's other replicas | quota with eviction | shard count
@@ -9,6 +9,7 @@
 //! 3 | memory limit | free disk bytes | memory used by the engine
 //! 4 | list of cross-slot requests: (name | last seen, Unix ms | example)
 //! 8 and 9: sent in every cluster format, see `cluster_settings`
+//! 10 | applied index
 //! ```
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ const LOAD: u8 = 1;
 const OBSTACLES: u8 = 2;
 const CAPACITY: u8 = 3;
 const CROSS_SLOT_HISTORY: u8 = 4;
+const APPLIED: u8 = 10;
 
 /// How long a node's reported memory pressure stays valid. The value outlasts a restart, but
 /// expires so that a node that failed while full does not block writes permanently.
@@ -58,6 +60,8 @@ pub(crate) struct Machines {
     /// For each member: its memory limit, its free disk space and its engine's memory usage, in
     /// bytes.
     capacities: BTreeMap<NodeId, [u64; 3]>,
+    /// The applied index of each member. Only members of an unsharded cluster report it.
+    applied: BTreeMap<NodeId, u64>,
     /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The memory pressure that this member sent in its last health report.
@@ -89,7 +93,8 @@ impl Machines {
         {
             put(LOAD, &[limit_bytes, others_bytes, part_bytes, shards]);
         }
-        if replica.format() >= FIRST_FORMAT && replica.is_without_shards() && !local.is_shard() {
+        let is_unsharded = replica.is_without_shards() && !local.is_shard();
+        if replica.format() >= FIRST_FORMAT && is_unsharded {
             let CrossSlot { count, last_ms, names } = replica.cross_slot();
             if let Some(capacity) = self.own_capacity(replica) {
                 put(CAPACITY, &capacity);
@@ -112,6 +117,10 @@ impl Machines {
         }
         // Earlier releases stop reading at the first unknown tag, so new sections must come last.
         self.settings.encode(&mut out);
+        if replica.format() >= FIRST_FORMAT && is_unsharded {
+            out.push(APPLIED);
+            put_varint(&mut out, replica.applied().0);
+        }
         out.into()
     }
 
@@ -160,6 +169,9 @@ impl Machines {
                 CROSS_SLOT_HISTORY => history = CrossSlotHistory::decode(reader)?,
                 LIMIT_VERSION => self.settings.set_limit_version(from, Some(reader.varint()?)),
                 SETTINGS => self.settings.receive(from, reader)?,
+                APPLIED => {
+                    self.applied.insert(from, reader.varint()?);
+                }
                 _ => break,
             }
         }
@@ -173,6 +185,12 @@ impl Machines {
         self.obstacles.retain(|node, _| members.contains(node));
         self.settings.keep(members);
         self.capacities.retain(|node, _| members.contains(node));
+        self.applied.retain(|node, _| members.contains(node));
+    }
+
+    /// The highest applied index that another member of an unsharded cluster has reported.
+    pub(crate) fn highest_applied(&self) -> u64 {
+        self.applied.values().copied().max().unwrap_or(0)
     }
 
     fn own_capacity(&self, replica: &Replica) -> Option<[u64; 3]> {

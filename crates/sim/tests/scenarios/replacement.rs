@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use quorate_api::Api as _;
 use quorate_api::status::Role;
+use quorate_backup::archive::{Target, state_at};
+use quorate_node::{Config, Node};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::fault::Moment;
 use quorate_sim::shards::tags;
 use quorate_sim::world::Kill;
 
 use crate::healing::{in_zones, join, order};
-use crate::random::archive::place::schedule;
+use crate::random::archive::place::{Place, schedule};
 use crate::sim::{LONG, Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -188,20 +190,40 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
 }
 
 #[test]
-fn the_leader_raises_an_alarm_while_the_only_archiver_has_a_full_disk() {
-    let mut sim = in_zones(
-        1,
-        0,
-        |_| (),
-        |spec, config| {
-            config.pace.tick = Duration::from_millis(50);
-            config.backups = (spec.number == 3).then(schedule);
-        },
-    );
-    let is_raised = |sim: &Sim| format!("{:?}", sim.status(1).alarms).contains("stopped storing");
-    sim.world.disk(sim.host(3)).fill(0);
-    write_for(&mut sim, 40);
-    assert!(is_raised(&sim), "{:?}", sim.status(1).alarms);
-    sim.world.disk(sim.host(3)).repair();
+fn while_the_only_archiver_has_a_full_disk_an_alarm_fires_and_a_restore_to_the_end_fails() {
+    let location = Place::default();
+    let destination = location.clone();
+    let adjust = |spec: &NodeSpec, config: &mut Config| {
+        config.pace.tick = Duration::from_millis(50);
+        config.backups = (spec.number == 1).then(schedule);
+    };
+    let started = move |spec: &NodeSpec, node: &Node| destination.serve(spec, node);
+    let mut sim = Sim::of_hosts(1, [3, 0], |_| (), adjust, started);
+    sim.start_all(3);
+    let cluster = sim.status(1).cluster;
+    let restore =
+        || state_at(&location, (&cluster, Target::End), None, &mut |_| Ok(()), &mut |_| ());
+    sim.until("the first backup is recorded", |sim| {
+        sim.status(1).backup.is_some_and(|backup| backup.history.last.is_some())
+    });
+    assert_eq!(order(&mut sim, "TRANSFER n2"), ok());
+    sim.run_for(10 * SECOND);
+    restore().unwrap();
+
+    let is_raised = |sim: &Sim| format!("{:?}", sim.status(2).alarms).contains("stopped storing");
+    sim.world.disk(sim.host(1)).fill(0);
+    let value = "v".repeat(64 * 1024);
+    for _ in 0..40 {
+        assert_eq!(sim.ask(2, &["SET", "key", &value]).0, ok());
+        sim.run_for(SECOND);
+    }
+    assert!(is_raised(&sim), "{:?}", sim.status(2).alarms);
+    let error = restore().unwrap_err().to_string();
+    assert!(error.contains("they were never archived"), "{error}");
+
+    let written = sim.status(2).applied;
+    sim.world.disk(sim.host(1)).repair();
     sim.until("the alarm ends", |sim| !is_raised(sim));
+    sim.run_for(30 * SECOND);
+    assert!(restore().unwrap().root.header.index.0 >= written);
 }
