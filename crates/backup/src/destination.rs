@@ -5,8 +5,9 @@ use std::fmt::{Debug, Display};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use quorate_offline::backup::{self, BackupError, KeyCounts, START_BYTES};
+use quorate_offline::backup::{self, BackupError, Census, KeyCounts, START_BYTES};
 
+use crate::Name;
 use crate::encryption::stored_bytes_max;
 
 /// A file in a destination.
@@ -125,4 +126,11 @@ pub(crate) fn first_after(mut files: Vec<File>, after: &str, count: usize) -> Ve
 /// That start can't be read, or is not that of a backup.
 pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCounts, BackupError> {
     backup::key_counts(&mut *destination.open(&file.start(stored_bytes_max(START_BYTES)))?)
+}
+
+/// Like [`key_counts`], but also identifies the databases. This reads further in a sharded backup.
+pub(crate) fn census(destination: &dyn Destination, file: &File) -> Result<Census, BackupError> {
+    let is_sharded = Name::parse(&file.name).is_some_and(|name| name.shards > 0);
+    let bytes = if is_sharded { file.bytes } else { stored_bytes_max(START_BYTES) };
+    backup::census(&mut *destination.open(&file.start(bytes))?)
 }

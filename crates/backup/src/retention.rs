@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_offline::backup::BackupError;
 
 use self::periods::Counter;
-use crate::destination::{Destination, File, key_counts};
+use crate::destination::{Destination, File, census, key_counts};
 use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
 
@@ -32,6 +32,19 @@ pub struct Retention {
     pub before_loss: Duration,
 }
 
+/// Converts the error of a backup that is damaged or no longer exists to `None`.
+fn unless_damaged<T>(counted: Result<T, BackupError>) -> io::Result<Option<T>> {
+    match counted {
+        // Another member may have removed the file just now.
+        Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
+        // A backup from a later version, or with another key, may be intact and the best one.
+        Err(error @ (BackupError::Version(_) | BackupError::Key(_))) => {
+            Err(io::Error::other(error))
+        }
+        counted => Ok(counted.ok()),
+    }
+}
+
 impl Retention {
     /// Removes the backups of `cluster` that are beyond the limits at `now_ms`, and what attempts
     /// up to then have left. Counting begins at the newest file that `is_good`, and later ones
@@ -52,15 +65,7 @@ impl Retention {
         let mut backups = backups_among(&files);
         backups.retain(|(name, _)| name.at_ms <= now_ms);
         self.pass_over_refused(destination, &mut backups, now_ms)?;
-        let count = |file: &File| match key_counts(destination, file) {
-            // Another member may have removed it just now.
-            Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => Err(error),
-            // After an upgrade that is not complete, or with another key, it may be the best one.
-            Err(error @ (BackupError::Version(_) | BackupError::Key(_))) => {
-                Err(io::Error::other(error))
-            }
-            counted => Ok(counted.ok()),
-        };
+        let count = |file: &File| unless_damaged(key_counts(destination, file));
         let all = backups.clone();
         // Asking may read a whole file, so it is done only while something could be removed.
         let (mut surplus, counted) = loop {
@@ -70,7 +75,8 @@ impl Retention {
                 break (surplus, counted);
             }
         };
-        let judged = losses::protect(self.before_loss, (&all, now_ms), &mut surplus, &count);
+        let census = |file: &File| unless_damaged(census(destination, file));
+        let judged = losses::protect(self.before_loss, (&all, now_ms), &mut surplus, &census);
         let mut outcome = counted.and(judged).and(destination.abort_uploads(&prefix, &is_left));
         let mut failures = 0;
         for file in files.iter().filter(|file| is_left(&file.name)).chain(&surplus) {

@@ -20,7 +20,7 @@ use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
 use quorate_keyspace::Keyspace;
-pub use quorate_keyspace::snapshot::KeyCounts;
+pub use quorate_keyspace::snapshot::{Census, KeyCounts};
 use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
 pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES, Unpacker};
 use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
@@ -29,6 +29,7 @@ pub use quorate_node::shards::cluster_of_shard;
 use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
+pub use crate::census::{census, key_counts};
 use crate::new_state::{NewState, PIECE_BYTES};
 use crate::{fresh_log, owners};
 
@@ -40,8 +41,6 @@ const JUMP: u64 = 1 << 30;
 const INDEX_END: u64 = 1 << 44;
 /// The number of the only member.
 const NODE: NodeId = NodeId(1);
-/// The record of the databases ends within this many bytes of the stream.
-const COUNTED_BYTES_MIN: usize = 4096;
 
 /// Is told how many bytes of the file were read.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
@@ -177,27 +176,6 @@ pub(crate) fn sift(
 /// [`BackupError`].
 pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
     Ok(Unpacker::new(input)?.header())
-}
-
-/// Reads at most [`START_BYTES`] of a backup, which say how many keys it has.
-///
-/// # Errors
-/// [`BackupError`].
-pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
-    let (mut unpacker, mut start) = (Unpacker::new(input)?, Vec::new());
-    if let Contents { shards, versioned_keys, .. } = unpacker.contents()
-        && !shards.is_empty()
-    {
-        let keys = shards.iter().fold(0_u64, |keys, part| keys.saturating_add(part.keys));
-        return Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) });
-    }
-    // The first block has only the head of the stream. The second is full, or the last one.
-    while start.len() < COUNTED_BYTES_MIN
-        && let Some(raw) = unpacker.block()?
-    {
-        start.extend(raw);
-    }
-    KeyCounts::of(&start).map_err(|error| BackupError::Damage(error.to_string()))
 }
 
 /// Reads a backup to its end and checks its bytes; needs little memory, however large it is.

@@ -7,6 +7,7 @@
 
 pub mod archive;
 pub mod backup;
+mod census;
 mod fresh_log;
 pub mod inspect;
 mod new_state;

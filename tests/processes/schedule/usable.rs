@@ -34,6 +34,27 @@ fn by_default_empty_backups_do_not_replace_the_last_backup_with_keys() {
 }
 
 #[test]
+fn the_backup_before_a_flush_stays_although_the_database_is_refilled_at_once() {
+    for shards in [&[][..], &["--shards", "2"]] {
+        let dir = tempfile::tempdir().unwrap();
+        let place = text(dir.path());
+        let schedule = ["--backup-to", &place, "--backup-every", "1s", "--backup-keep", "1"];
+        let mut cluster = Cluster::with_flags(1, &[&schedule[..], shards].concat());
+        // Keys `a` and `b` belong to different shards.
+        for key in ["a", "b"] {
+            cluster.tell(0, &["SET", key, "old"]);
+        }
+        (0..2).for_each(|_| drop(next_backup(&cluster, 0)));
+        cluster.tell(0, &["FLUSHALL"]);
+        cluster.tell(0, &["MSET", "{a}1", "new", "{a}2", "new", "{a}3", "new"]);
+        (0..4).for_each(|_| drop(next_backup(&cluster, 0)));
+        cluster.kill(&[0]);
+        let listed = json(&["backup", "list", &place])["backups"].take();
+        assert!(listed[0]["keys"] == 2 && listed[5].is_null(), "{shards:?}: {listed}");
+    }
+}
+
+#[test]
 fn a_restore_from_a_location_with_two_clusters_mentions_the_archived_writes() {
     let dir = tempfile::tempdir().unwrap();
     let place = text(dir.path());

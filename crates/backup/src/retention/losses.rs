@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use quorate_offline::backup::{BackupError, KeyCounts};
+use quorate_offline::backup::{BackupError, Census, KeyCounts};
 
-use super::periods::Counter;
 use crate::{File, Name};
 
 /// A loss may be spread over this many backups.
@@ -18,10 +17,21 @@ const STEPS_MAX: usize = 4;
 /// This many of the oldest losses are protected, and this many of the largest others. Without a
 /// limit, a queue that fills and drains would keep every backup.
 const LOSSES_MAX: usize = 4;
-/// Counting reads up to a megabyte. Backups beyond this many stay until a later round.
+/// Counting downloads the start of a backup. Backups beyond this many stay until a later round.
 const COUNTED_MAX: usize = 1000;
 
 type Backups<'a> = &'a [(Name, File)];
+/// Counts the keys of a backup; `None` if the backup is damaged or no longer exists.
+type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<Census>>;
+
+/// Which keys of a later backup are compared with the keys of an earlier backup. Each measure has
+/// its own limit of losses, so that a cache that is flushed regularly displaces no other loss.
+#[derive(Clone, Copy)]
+enum Measure {
+    AllKeys,
+    /// Excludes the databases that were flushed in between, so that a refill can't hide a flush.
+    UnflushedKeys,
+}
 
 struct Loss<'a> {
     /// From the last backup before the loss to the first backup that shows it.
@@ -41,22 +51,41 @@ pub(super) fn protect(
     surplus: &mut Vec<File>,
     count: Counter<'_>,
 ) -> io::Result<()> {
-    let is_current = |backups: Backups<'_>| {
-        let age = |name: &Name| Duration::from_millis(now_ms.saturating_sub(name.at_ms));
-        backups.last().is_some_and(|(name, _)| age(name) < period)
-    };
     let names = BTreeSet::from_iter(surplus.iter().map(|file| &file.name));
     let Some(last) = backups.iter().rposition(|(_, file)| names.contains(&file.name)) else {
         return Ok(());
     };
     let mut search = Search { count, counted: BTreeMap::new() };
+    let mut outcome = Ok(());
+    for measure in [Measure::AllKeys, Measure::UnflushedKeys] {
+        let (kept, judged) = protected_files(period, (backups, now_ms), last, measure, &mut search);
+        surplus.retain(|file| !kept.contains(&file.name));
+        outcome = outcome.and(judged);
+    }
+    outcome
+}
+
+/// Returns the names of the files that the losses after `backups[..=last]` protect, and any failure
+/// of the destination.
+fn protected_files<'a>(
+    period: Duration,
+    (backups, now_ms): (Backups<'a>, u64),
+    last: usize,
+    measure: Measure,
+    search: &mut Search<'_>,
+) -> (BTreeSet<&'a String>, io::Result<()>) {
+    let is_current = |backups: Backups<'_>| {
+        let age = |name: &Name| Duration::from_millis(now_ms.saturating_sub(name.at_ms));
+        backups.last().is_some_and(|(name, _)| age(name) < period)
+    };
     let (mut losses, mut kept, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
+    let mut compared = 0;
     for rest in (0..=last).filter_map(|start| backups.get(start..)) {
         let window = rest.get(..=STEPS_MAX).unwrap_or(rest);
         if !is_current(window) {
             continue;
         }
-        match search.loss_at_start(window) {
+        match search.loss_at_start(window, measure) {
             Ok(loss) => losses.extend(loss.filter(|loss| is_current(loss.backups))),
             // A file in cold storage must not stop the removal of unrelated files.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -64,7 +93,8 @@ pub(super) fn protect(
             }
             Err(error) => outcome = Err(error),
         }
-        if outcome.is_err() || search.counted.len() >= COUNTED_MAX {
+        compared += 1;
+        if outcome.is_err() || compared >= COUNTED_MAX {
             kept.extend(rest);
             break;
         }
@@ -75,22 +105,20 @@ pub(super) fn protect(
         later.sort_by_key(|loss| Reverse(loss.keys));
     }
     kept.extend(losses.iter().take(2 * LOSSES_MAX).flat_map(|loss| loss.backups));
-    let kept = BTreeSet::from_iter(kept.into_iter().map(|(_, file)| &file.name));
-    surplus.retain(|file| !kept.contains(&file.name));
-    outcome
+    (kept.into_iter().map(|(_, file)| &file.name).collect(), outcome)
 }
 
 /// Compares backups, and counts the keys of each only once.
 struct Search<'a> {
     count: Counter<'a>,
-    counted: BTreeMap<String, Option<KeyCounts>>,
+    counted: BTreeMap<String, Option<Census>>,
 }
 
 impl Search<'_> {
     /// `None` if the file is damaged, is gone, or needs another key.
-    fn keys(&mut self, file: &File) -> io::Result<Option<KeyCounts>> {
+    fn keys(&mut self, file: &File) -> io::Result<Option<Census>> {
         if let Some(counts) = self.counted.get(&file.name) {
-            return Ok(*counts);
+            return Ok(counts.clone());
         }
         let counts = match (self.count)(file).map_err(BackupError::from) {
             Ok(counts) => counts,
@@ -98,32 +126,42 @@ impl Search<'_> {
             Err(BackupError::Io(error)) => return Err(error),
             Err(error) => return Err(io::Error::other(error)),
         };
-        self.counted.insert(file.name.clone(), counts);
+        self.counted.insert(file.name.clone(), counts.clone());
         Ok(counts)
     }
 
     /// Finds a loss that begins right after the first backup of `window`: the next backup is
     /// missing more than a tenth of the keys, and it or a later one more than half.
-    fn loss_at_start<'a>(&mut self, window: Backups<'a>) -> io::Result<Option<Loss<'a>>> {
+    fn loss_at_start<'a>(
+        &mut self,
+        window: Backups<'a>,
+        measure: Measure,
+    ) -> io::Result<Option<Loss<'a>>> {
         let Some((_, first)) = window.first() else { return Ok(None) };
         let before = self.keys(first)?;
         let mut is_declining = false;
         for (position, (_, file)) in window.iter().enumerate().skip(1) {
             let loss = |keys| window.get(..=position).map(|backups| Loss { backups, keys });
-            let Some((before, after)) = before.zip(self.keys(file)?) else {
+            let Some((before, after)) = before.as_ref().zip(self.keys(file)?) else {
                 // One of the files is damaged or needs another key, so compare their sizes instead.
                 if file.bytes < first.bytes / 2 {
-                    return Ok(loss(before.map_or(1, |counts| counts.keys.max(1))));
+                    return Ok(loss(before.map_or(1, |census| census.counts.keys.max(1))));
                 }
-                if before.is_none() && file.bytes >= first.bytes - first.bytes / 10 {
-                    break;
+                if file.bytes < first.bytes - first.bytes / 10 {
+                    is_declining = true;
+                } else if before.is_none() {
+                    return Ok(None);
                 }
                 continue;
             };
-            if let Some(keys) = lost_keys(before, after, 2) {
+            let after = match measure {
+                Measure::AllKeys => after.counts,
+                Measure::UnflushedKeys => after.unflushed_since(before),
+            };
+            if let Some(keys) = lost_keys(before.counts, after, 2) {
                 return Ok(loss(keys));
             }
-            is_declining = lost_keys(before, after, 10).is_some();
+            is_declining = lost_keys(before.counts, after, 10).is_some();
             if !is_declining {
                 break;
             }
@@ -150,7 +188,7 @@ mod tests {
 
     /// Makes hourly backups up to the hour `last`, and keeps 24. Returns the hours of the older
     /// backups that remain.
-    fn protected(last: u64, keys: impl Fn(u64) -> io::Result<KeyCounts>) -> Vec<u64> {
+    fn protected(last: u64, keys: impl Fn(u64) -> io::Result<Census>) -> Vec<u64> {
         let mut backups = Vec::new();
         for hour in 0..=last {
             let at_ms = hour * HOUR_MS;
@@ -166,13 +204,31 @@ mod tests {
         backups[..backups.len() - 24].iter().map(|(name, _)| name.index).collect()
     }
 
-    fn plain(keys: u64) -> KeyCounts {
-        KeyCounts { keys, versioned_keys: Some(0) }
+    fn census(database_id: u64, keys: u64, versioned_keys: u64) -> Census {
+        let counts = KeyCounts { keys, versioned_keys: Some(versioned_keys) };
+        Census { counts, databases: vec![(database_id.try_into().unwrap(), keys)] }
+    }
+
+    fn plain(keys: u64) -> Census {
+        census(0, keys, 0)
+    }
+
+    #[test]
+    fn the_backup_before_a_flush_stays_even_if_the_next_backup_has_more_keys() {
+        let keys = |hour| Ok(census(u64::from(hour > 10), 100 + hour, 0));
+        assert_eq!(protected(10 + WEEK, keys), [10, 11]);
+        assert!(protected(11 + WEEK, keys).is_empty());
+    }
+
+    #[test]
+    fn a_cache_that_is_flushed_regularly_keeps_few_backups_and_hides_no_smaller_loss() {
+        let kept = protected(150, |hour| Ok(census(hour / 3, 5000, if hour > 90 { 0 } else { 9 })));
+        assert!(kept.len() <= 8 * LOSSES_MAX && kept.contains(&90), "{kept:?}");
     }
 
     #[test]
     fn the_backup_before_a_flush_stays_for_a_week_even_if_new_keys_arrive() {
-        for counts in [plain, |keys| KeyCounts { keys: 5000, versioned_keys: Some(keys) }] {
+        for counts in [plain, |keys| census(0, 5000, keys)] {
             let keys = |hour| Ok(counts(if hour == 11 { 0 } else { 100 }));
             assert_eq!(protected(10 + WEEK, keys), [10, 11]);
             assert!(protected(11 + WEEK, keys).is_empty());
@@ -192,19 +248,19 @@ mod tests {
         assert!(kept.len() == 4 * LOSSES_MAX && kept.contains(&51), "{kept:?}");
     }
 
-    /// Tries every history of six backups with four sizes, and every small `backup-keep`. If the
-    /// loss is complete before the first backup expires, each file is also made unreadable in turn.
+    /// Tries every history of six backups with four sizes, and every small `backup-keep`. Each
+    /// file is also made unreadable in turn.
     #[test]
     fn the_backup_before_the_first_loss_survives_a_short_retention_and_one_unreadable_file() {
         for history in 0..4_usize.pow(5) {
             let later = (0..5).map(|step| [100, 75, 55, 0][(history >> (2 * step)) % 4]);
             let sizes = Vec::from_iter([100].into_iter().chain(later));
             let mut decline = sizes[1..=STEPS_MAX].iter().take_while(|size| **size < 90);
-            let Some(steps) = decline.position(|size| *size < 50) else { continue };
+            if !decline.any(|size| *size < 50) {
+                continue;
+            }
             for keep in 1..=STEPS_MAX {
-                // Sizes alone only reveal a loss that is complete when the backup is due to expire.
-                let unreadable = (0..6).filter(|_| steps < keep).map(Some).chain([None]);
-                for unreadable in unreadable {
+                for unreadable in (0..6).map(Some).chain([None]) {
                     let oldest = oldest_remaining(&sizes, keep, unreadable);
                     assert_eq!(oldest, 0, "{sizes:?}, keep {keep}, unreadable {unreadable:?}");
                 }

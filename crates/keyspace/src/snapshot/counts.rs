@@ -16,18 +16,45 @@ pub struct KeyCounts {
     pub versioned_keys: Option<u64>,
 }
 
-impl KeyCounts {
+/// The key counts of a state, with the details that reveal a flush between two states.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Census {
+    /// The total numbers of keys.
+    pub counts: KeyCounts,
+    /// The physical ID and the number of keys of each logical database, starting with database 0.
+    /// A flush gives a database a new physical ID. Empty if the databases are unknown.
+    pub databases: Vec<(u32, u64)>,
+}
+
+impl Census {
+    /// Returns the key counts, excluding the databases that were flushed after the `earlier` state.
+    pub fn unflushed_since(&self, earlier: &Self) -> KeyCounts {
+        let mut counts = self.counts;
+        if earlier.databases.is_empty() {
+            return counts;
+        }
+        for (id, keys) in &self.databases {
+            if earlier.databases.iter().all(|(earlier_id, _)| earlier_id != id) {
+                counts.keys = counts.keys.saturating_sub(*keys);
+            }
+        }
+        counts
+    }
+
     /// Reads the `start` of a stream. It must include the second record, that of the databases.
     ///
     /// # Errors
     /// It is malformed.
     pub fn of(start: &[u8]) -> Result<Self, RestoreError> {
         let (databases, versioned) = (system_space::databases_key(), system_space::versioned_key());
-        let (mut counts, mut stream) = (Self::default(), StreamReader::default());
+        let mut counts = KeyCounts::default();
+        let mut rows = Vec::new();
+        let mut stream = StreamReader::default();
         stream.feed(start, &mut |record| {
             if record.key == databases.as_slice() {
                 let damaged = || EngineError::Damage("the record of the databases".to_owned());
                 let databases = Databases::decode(record.value).ok_or_else(damaged)?;
+                rows = databases.rows().map(|(_, row)| (row.physical, row.keys)).collect();
                 counts.keys = databases.rows().map(|(_, row)| row.keys).sum();
                 counts.versioned_keys = databases.has_foreign_versioned().then_some(0);
             } else if record.key == versioned.as_slice() {
@@ -42,6 +69,6 @@ impl KeyCounts {
         if stream.finish().is_ok() {
             counts.versioned_keys.get_or_insert(0);
         }
-        Ok(counts)
+        Ok(Self { counts, databases: rows })
     }
 }

@@ -34,15 +34,29 @@ fn refused(stream: &[u8]) -> String {
 }
 
 #[test]
+fn a_census_reveals_a_flush_after_a_refill_and_ignores_a_swap() {
+    let mut play = some_state();
+    let before = Census::of(&play.snapshot()).unwrap();
+    play.run("SWAPDB 0 9");
+    assert_eq!(Census::of(&play.snapshot()).unwrap().unflushed_since(&before).keys, 48);
+    play.run("SWAPDB 0 9");
+    play.run("FLUSHALL");
+    play.run("SET new value");
+    let after = Census::of(&play.snapshot()).unwrap();
+    assert_eq!(after.unflushed_since(&before).keys, 0);
+    assert_eq!(after.unflushed_since(&Census::default()).keys, 1);
+}
+
+#[test]
 fn the_start_of_a_stream_counts_its_keys() {
     let mut play = some_state();
     let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
-    assert_eq!(KeyCounts::of(&play.snapshot()[..600]).unwrap(), counts(48, None));
-    assert_eq!(KeyCounts::of(&play.snapshot()[..2000]).unwrap(), counts(48, Some(0)));
+    assert_eq!(Census::of(&play.snapshot()[..600]).unwrap().counts, counts(48, None));
+    assert_eq!(Census::of(&play.snapshot()[..2000]).unwrap().counts, counts(48, Some(0)));
     // The records of flushed keys are still in the stream.
     play.run("FLUSHALL");
     play.run("VKV.PUT k v");
-    assert_eq!(KeyCounts::of(&play.snapshot()).unwrap(), counts(0, Some(1)));
+    assert_eq!(Census::of(&play.snapshot()).unwrap().counts, counts(0, Some(1)));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate_engine::{DiskFactory, DiskOptions, EngineFactory as _};
 use super::*;
 use crate::keyspace::Keyspace;
 use crate::layout::slot::slot;
-use crate::snapshot::{KeyCounts, Restore};
+use crate::snapshot::{Census, Restore};
 use crate::testing::{Dice, Play, audit, engine, hex, records, show, words};
 
 fn range(first: u16, last: u16) -> Slots {
@@ -169,7 +169,7 @@ impl Model {
         // The engine in memory goes on from the other one's snapshot.
         let stream = self.plays[1].snapshot();
         assert!(stream == self.plays[0].snapshot());
-        assert_eq!(KeyCounts::of(&stream).unwrap().keys, all.len() as u64);
+        assert_eq!(Census::of(&stream).unwrap().counts.keys, all.len() as u64);
         let mut restore = Restore::new(engine());
         restore.feed(&stream).unwrap();
         self.plays[0].keyspace = restore.finish().unwrap();
@@ -289,7 +289,7 @@ fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
     });
     keep(&mut child, &Slots::all(), true, false);
     assert_eq!((child.keyspace.databases().len(), child.keyspace.versioned().leases), (2, 0));
-    assert_eq!(KeyCounts::of(&child.snapshot()).unwrap().versioned_keys, Some(0));
+    assert_eq!(Census::of(&child.snapshot()).unwrap().counts.versioned_keys, Some(0));
     assert_eq!(child.say("VKV.RANGE v"), "(Err) the versioned keys are in the root");
     assert!(child.keyspace.raised_alarms().is_empty() && child.keyspace.backups().0 == 0);
     assert!(root.keyspace.raised_alarms() == [0] && root.keyspace.backups().0 == 1);
