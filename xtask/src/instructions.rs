@@ -87,12 +87,13 @@ fn parse(lines: impl Iterator<Item: AsRef<str>>) -> Result<Counts, String> {
 }
 
 fn compare(baseline: &Counts, found: &Counts) -> (String, Verdict) {
-    let mut report = String::from("command   baseline     found  instructions of three nodes\n");
+    let mut report =
+        String::from("command         baseline     found  instructions of three nodes\n");
     let mut passes = baseline.len() == found.len();
     for ((name, before), (found_name, now)) in baseline.iter().zip(found) {
         let fits = name == found_name && now * 100 < before * (100 + TOLERANCE_PERCENT);
         report +=
-            &format!("{name:<8} {before:>9} {now:>9}  {}\n", if fits { "ok" } else { "FAILED" });
+            &format!("{name:<14} {before:>9} {now:>9}  {}\n", if fits { "ok" } else { "FAILED" });
         passes &= fits;
     }
     if !passes {

@@ -1,6 +1,8 @@
 //! Defines [`Spec`], the command table's description of one command, and locates the keys in a
 //! command's arguments.
 
+use std::ops::Range;
+
 use super::{CommandId, Cost, Format};
 use crate::args::Args;
 use crate::reply::Reply;
@@ -577,18 +579,10 @@ impl Spec {
             if self.keys.last < 0 { count + self.keys.last } else { self.keys.last.min(count - 1) };
         let step = self.keys.step.max(1);
         let first = self.keys.first;
-        let mut range = if first <= 0 { 1..1 } else { first..last + 1 };
-        let more = match self.keys {
-            Keys { stored: 1.., .. } => self.destination(args).map_or(0..0, |at| at..at + 1),
-            Keys { counted: 0, behind: None, .. } => 0..0,
-            Keys { counted: 0, behind: Some((word, _)), .. } => keys_behind(args, word),
-            Keys { counted: at, step: 2, .. } => {
-                let pairs = counted_keys(args, at, 2);
-                range =
-                    i32::try_from(pairs.start).unwrap_or(0)..i32::try_from(pairs.end).unwrap_or(0);
-                0..0
-            }
-            Keys { counted: at, .. } => counted_keys(args, at, 1),
+        let fixed = if first <= 0 { 1..1 } else { first..last + 1 };
+        let (range, more) = match self.keys {
+            Keys { stored: 0, counted: 0, behind: None, .. } => (fixed, 0..0),
+            _ => self.with_movable_keys(args, fixed),
         };
         // Not `step_by`, which divides: this runs for every command.
         let (mut at, end) = (range.start, range.end);
@@ -599,10 +593,31 @@ impl Spec {
         })
         .chain(more)
     }
+
+    /// Returns the key positions of a command whose arguments determine where its keys are: a range
+    /// to traverse in steps, and a range of consecutive keys. This code stays out of line so that
+    /// [`Spec::key_positions`], which runs several times per command, is small enough to inline.
+    #[inline(never)]
+    fn with_movable_keys(&self, args: Args<'_>, fixed: Range<i32>) -> (Range<i32>, Range<usize>) {
+        let more = match self.keys {
+            Keys { stored: 1.., .. } => self.destination(args).map_or(0..0, |at| at..at + 1),
+            Keys { counted: 0, behind, .. } => {
+                behind.map_or(0..0, |(word, _)| keys_behind(args, word))
+            }
+            Keys { counted: at, step: 2, .. } => {
+                let pairs = counted_keys(args, at, 2);
+                let start = i32::try_from(pairs.start).unwrap_or(0);
+                let end = i32::try_from(pairs.end).unwrap_or(0);
+                return (start..end, 0..0);
+            }
+            Keys { counted: at, .. } => counted_keys(args, at, 1),
+        };
+        (fixed, more)
+    }
 }
 
 /// The positions of the arguments that the number at `at` counts, with `each` arguments per key.
-fn counted_keys(args: Args<'_>, at: usize, each: usize) -> std::ops::Range<usize> {
+fn counted_keys(args: Args<'_>, at: usize, each: usize) -> Range<usize> {
     let count = args.get(at).and_then(|count| std::str::from_utf8(count).ok()?.parse().ok());
     let end =
         count.and_then(|count: usize| at.checked_add(1)?.checked_add(count.checked_mul(each)?));
@@ -626,7 +641,7 @@ fn stream_options(args: Args<'_>) -> impl Iterator<Item = usize> {
 
 /// The first half of the arguments after the option `word`. It is empty if the option is missing,
 /// or an odd number of arguments follows.
-fn keys_behind(args: Args<'_>, word: &str) -> std::ops::Range<usize> {
+fn keys_behind(args: Args<'_>, word: &str) -> Range<usize> {
     let found = stream_options(args).find(|at| args.at(*at).eq_ignore_ascii_case(word.as_bytes()));
     let first = found.map_or(args.len(), |at| at + 1);
     let rest = args.len() - first;

@@ -22,14 +22,21 @@ fn counted(work: &mut dyn FnMut()) {
 
 #[test]
 fn frequent_commands_are_answered() {
+    run_workload(0, "");
+    run_workload(2, "/shards");
+}
+
+/// Counts each command on a cluster with this many `shards`. `suffix` is appended to its name.
+fn run_workload(shards: u16, suffix: &str) {
     let spacious = |_: &_, config: &mut quorate_node::Config| {
         // No snapshot, scrub or new segment may fall into a count.
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
         config.scrub_every = Duration::from_secs(3600);
     };
-    let mut sim = Sim::with(1, 3, |_| (), spacious, |_| ());
+    let mut sim = Sim::with(1, 3, move |spec| spec.shards = shards, spacious, |_| ());
     sim.cluster.watch().set_hashing(Hashing::Never);
-    sim.run_for(Duration::from_secs(2));
+    // Shard leaders need time to spread over the nodes.
+    sim.run_for(Duration::from_secs(if shards == 0 { 2 } else { 20 }));
     let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));
     for words in [
         &["SET", "key:#", &value][..],
@@ -61,6 +68,6 @@ fn frequent_commands_are_answered() {
         // The first round creates the keys.
         run(|work| work());
         run(counted);
-        println!("\ncounted {} {}", words[0], commands.len());
+        println!("\ncounted {}{suffix} {}", words[0], commands.len());
     }
 }
