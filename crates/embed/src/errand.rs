@@ -164,13 +164,11 @@ pub(crate) async fn serve(
 
 /// The result of `doing`, or `None` if `timeout` expires first.
 async fn within<T>(env: &Env, timeout: Duration, doing: impl Future<Output = T>) -> Option<T> {
-    let mut timer = env.clock.sleep_until(env.clock.now() + timeout);
-    let mut doing = pin!(doing);
-    poll_fn(|cx| match doing.as_mut().poll(cx) {
-        Poll::Ready(result) => Poll::Ready(Some(result)),
-        Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
-    })
-    .await
+    let expiry = async {
+        env.clock.sleep(timeout).await;
+        None
+    };
+    quorate_api::versioned::first(async { Some(doing.await) }, expiry).await
 }
 
 /// The result of `doing`. `None` when the caller has gone first and needs no further attempt.

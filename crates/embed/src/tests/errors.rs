@@ -95,11 +95,12 @@ fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
 }
 
 #[test]
-fn the_only_voter_rejects_a_leadership_transfer() {
+fn the_only_voter_explains_why_it_cannot_transfer_leadership() {
     run(async {
         let node = alone().await;
         let error = node.store().transfer_leadership(None).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Rejected, "{error}");
+        assert_eq!(error.kind(), ErrorKind::NotApplied, "{error}");
+        assert!(error.to_string().contains("the only voter"), "{error}");
     });
 }
 
