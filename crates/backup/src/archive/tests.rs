@@ -173,6 +173,16 @@ fn a_damaged_watermark_file_blocks_only_verification_and_a_restore_to_the_end() 
 }
 
 #[test]
+fn the_watermark_of_a_stall_is_removed_once_a_backup_contains_its_entry() {
+    let (_dir, place) = place(&[10, 30], &[(2, 10), (11, 20)]);
+    for (index, remaining) in [(30, 0), (31, 31)] {
+        ends::store(&place, ("aa", "n1"), &[Point { index, at_ms: 0 }]).unwrap();
+        prune(&place, "aa", &|| true).unwrap();
+        assert_eq!(groups(&place, "aa").unwrap()[0].end.index, remaining);
+    }
+}
+
+#[test]
 fn a_search_detects_a_missing_last_file_from_the_watermark() {
     let (dir, place, files) = real();
     let (last_run, last_file) = &files[1];
