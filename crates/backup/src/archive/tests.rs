@@ -285,6 +285,9 @@ impl Destination for Year {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        if prefix == ends::name("aa") {
+            return Ok(Vec::new());
+        }
         assert!(prefix.starts_with(Name::PREFIX), "all of the archive is listed at once");
         Ok([3600, LAST_BACKUP]
             .map(|it| File { name: backup("aa", it).to_string(), bytes: 0 })
