@@ -22,12 +22,15 @@ fn counted(work: &mut dyn FnMut()) {
 
 #[test]
 fn frequent_commands_are_answered() {
-    run_workload(0, "");
-    run_workload(2, "/shards");
+    for (shards, suffix) in [(0, ""), (2, "/shards")] {
+        for name in run_workload(shards) {
+            println!("\ncounted {name}{suffix} {}", CLIENTS * PIPELINE);
+        }
+    }
 }
 
-/// Counts each command on a cluster with this many `shards`. `suffix` is appended to its name.
-fn run_workload(shards: u16, suffix: &str) {
+/// Counts each command on a cluster with this many `shards`, and returns the commands' names.
+fn run_workload(shards: u16) -> Vec<String> {
     let spacious = |_: &_, config: &mut quorate_node::Config| {
         // No snapshot, scrub or new segment may fall into a count.
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
@@ -38,6 +41,7 @@ fn run_workload(shards: u16, suffix: &str) {
     // Shard leaders need time to spread over the nodes.
     sim.run_for(Duration::from_secs(if shards == 0 { 2 } else { 20 }));
     let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));
+    let mut names = Vec::new();
     for words in [
         &["SET", "key:#", &value][..],
         &["GET", "key:#"],
@@ -68,6 +72,7 @@ fn run_workload(shards: u16, suffix: &str) {
         // The first round creates the keys.
         run(|work| work());
         run(counted);
-        println!("\ncounted {}{suffix} {}", words[0], commands.len());
+        names.push(words[0].to_owned());
     }
+    names
 }
