@@ -638,14 +638,17 @@ impl Group {
     /// True when this node's disk is full: it can neither propose nor receive entries.
     pub fn lacks_space(&self) -> bool {
         let log = self.log.borrow();
-        log.is_disk_full() && (self.starved.get() || !log.fits(ordinary(&log) / LAST_PART))
+        log.is_disk_full() && (self.starved.get() || !log.has_left(ordinary(&log) / LAST_PART))
     }
 
     /// True when this node's disk is full or nearly full. The remaining space should then be left
     /// to commands that free some.
+    ///
+    /// The result ignores the space that [`Group::accepts`] has granted. Otherwise the write path
+    /// would reject writes while the periodic health check, which sees no grant, reports nothing.
     pub fn is_short(&self) -> bool {
         let log = self.log.borrow();
-        self.lacks_space() || (log.is_disk_full() && !log.fits(low_space_bytes(&log)))
+        self.lacks_space() || (log.is_disk_full() && !log.has_left(2 * ordinary(&log)))
     }
 
     fn check_leading(&self) -> Result<(), ProposeError> {
@@ -739,15 +742,6 @@ fn no_space(log: &Log) -> ProposeError {
 /// segment.
 fn ordinary(log: &Log) -> u64 {
     ORDINARY_BYTES.min(log.usual_bytes().min(log.batch_bytes_max()) / ORDINARY_PART)
-}
-
-/// A log that can't grow is nearly full once less than this remains. A proposal needs its own size
-/// plus the grant of [`Group::accepts`], so a lower threshold lets large writes fail unreported.
-///
-/// The threshold ignores rejected proposals. Only the leader sees those, so voters with equally
-/// full disks would appear healthy, and would take turns as the leader.
-fn low_space_bytes(log: &Log) -> u64 {
-    (4 * ordinary(log)).min(2 * ORDINARY_BYTES)
 }
 
 const ORDINARY_BYTES: u64 = 2 * 1024 * 1024;

@@ -306,6 +306,11 @@ impl Log {
         self.queue.fits(bytes, self.groups.len() + 1)
     }
 
+    /// As [`Log::fits`], but counts space that was granted and not used yet as free.
+    pub fn has_left(&self, bytes: u64) -> bool {
+        self.queue.fits_after(0, bytes, self.groups.len() + 1)
+    }
+
     /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it,
     /// and for what has just been granted.
     pub fn make_space(&mut self, bytes: u64) -> bool {

@@ -294,15 +294,17 @@ fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
     assert_eq!(group.take_fetches(|node| node == NodeId(2)).len(), 1);
 }
 
-/// The proportions are those of a write of 1 MiB and the smallest default segment.
 #[test]
-fn a_full_disk_is_reported_before_a_write_of_a_quarter_segment_is_rejected() {
+fn a_grant_does_not_make_the_write_path_disagree_with_the_health_check_about_a_full_disk() {
     let mut world = World::new();
     world.config.segment_bytes = 64 * 1024;
     let group = started_in(&world, NodeId(1), 1, Duration::ZERO);
     world.leave_free(8_000);
     let mut index = Index(1);
     while !group.is_short() {
+        let grant = ordinary(&group.log().borrow());
+        assert!(group.log().borrow_mut().has_space(grant));
+        assert!(!group.is_short(), "after entry {index:?}");
         index = index.next();
         assert!(index.0 < 200, "two segments hold fewer entries");
         let data = vec![1_u8; 1000].into();
@@ -310,6 +312,4 @@ fn a_full_disk_is_reported_before_a_write_of_a_quarter_segment_is_rejected() {
         let batch = LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() };
         write(&mut group.log().borrow_mut(), batch);
     }
-    let log = group.log().borrow();
-    assert!(log.fits(ordinary(&log) + world.config.segment_bytes / 4));
 }

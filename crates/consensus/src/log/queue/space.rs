@@ -163,10 +163,15 @@ impl WriteQueue {
 
     /// Whether an entry of `bytes` fits behind everything that is queued or promised.
     pub(in crate::log) fn fits(&self, bytes: u64, groups: usize) -> bool {
+        self.fits_after(self.granted, bytes, groups)
+    }
+
+    /// Whether an entry of `bytes` fits behind everything that is queued and `granted` more bytes.
+    pub(in crate::log) fn fits_after(&self, granted: u64, bytes: u64, groups: usize) -> bool {
         if self.failure.is_some() || self.is_stuck() || self.ballast == ballast::State::Empty {
             return false;
         }
-        let need = self.queued_bytes + self.granted + record_bytes(bytes);
+        let need = self.queued_bytes + granted + record_bytes(bytes);
         let reserve =
             |segment: u32| self.config.reserve_bytes.min(u64::from(segment) / RESERVED_PART);
         let spare = self.spare.as_ref().map_or(0, |spare| spare.name.bytes);
