@@ -29,8 +29,8 @@ type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<Census>>;
 #[derive(Clone, Copy)]
 enum Measure {
     AllKeys,
-    /// Excludes the databases that were flushed in between, so that a refill can't hide a flush.
-    UnflushedKeys,
+    /// Only the keys that can remain from the earlier backup, so that a refill can't hide a flush.
+    RemainingKeys,
 }
 
 struct Loss<'a> {
@@ -57,7 +57,7 @@ pub(super) fn protect(
     };
     let mut search = Search { count, counted: BTreeMap::new() };
     let mut outcome = Ok(());
-    for measure in [Measure::AllKeys, Measure::UnflushedKeys] {
+    for measure in [Measure::AllKeys, Measure::RemainingKeys] {
         let (kept, judged) = protected_files(period, (backups, now_ms), last, measure, &mut search);
         surplus.retain(|file| !kept.contains(&file.name));
         outcome = outcome.and(judged);
@@ -156,7 +156,7 @@ impl Search<'_> {
             };
             let after = match measure {
                 Measure::AllKeys => after.counts,
-                Measure::UnflushedKeys => after.unflushed_since(before),
+                Measure::RemainingKeys => after.remaining_from(before),
             };
             if let Some(keys) = lost_keys(before.counts, after, 2) {
                 return Ok(loss(keys));

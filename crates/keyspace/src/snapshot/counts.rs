@@ -27,18 +27,17 @@ pub struct Census {
 }
 
 impl Census {
-    /// Returns the key counts, excluding the databases that were flushed after the `earlier` state.
-    pub fn unflushed_since(&self, earlier: &Self) -> KeyCounts {
-        let mut counts = self.counts;
-        if earlier.databases.is_empty() {
-            return counts;
+    /// Returns how many keys of the `earlier` state can still exist. No key of a flushed database
+    /// remains, and growth in one database does not offset a loss in another.
+    pub fn remaining_from(&self, earlier: &Self) -> KeyCounts {
+        if earlier.databases.is_empty() || self.databases.is_empty() {
+            return self.counts;
         }
-        for (id, keys) in &self.databases {
-            if earlier.databases.iter().all(|(earlier_id, _)| earlier_id != id) {
-                counts.keys = counts.keys.saturating_sub(*keys);
-            }
-        }
-        counts
+        let remaining = earlier.databases.iter().filter_map(|(earlier_id, earlier_keys)| {
+            let (_, keys) = self.databases.iter().find(|(id, _)| id == earlier_id)?;
+            Some(*keys.min(earlier_keys))
+        });
+        KeyCounts { keys: remaining.fold(0, u64::saturating_add), ..self.counts }
     }
 
     /// Reads the `start` of a stream. It must include the second record, that of the databases.

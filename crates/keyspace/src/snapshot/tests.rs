@@ -38,13 +38,14 @@ fn a_census_reveals_a_flush_after_a_refill_and_ignores_a_swap() {
     let mut play = some_state();
     let before = Census::of(&play.snapshot()).unwrap();
     play.run("SWAPDB 0 9");
-    assert_eq!(Census::of(&play.snapshot()).unwrap().unflushed_since(&before).keys, 48);
+    assert_eq!(Census::of(&play.snapshot()).unwrap().remaining_from(&before).keys, 48);
     play.run("SWAPDB 0 9");
     play.run("FLUSHALL");
     play.run("SET new value");
+    play.run("COPY new copy DB 9");
     let after = Census::of(&play.snapshot()).unwrap();
-    assert_eq!(after.unflushed_since(&before).keys, 0);
-    assert_eq!(after.unflushed_since(&Census::default()).keys, 1);
+    assert_eq!(after.remaining_from(&before).keys, 0);
+    assert_eq!(after.remaining_from(&Census::default()).keys, 2);
 }
 
 #[test]
