@@ -117,11 +117,15 @@ impl Attempt {
         }
         // Verify the gossiped end of the archive against the backup location. The location has
         // fewer entries if files were deleted, or if the path is a different directory on this
-        // host.
-        let found =
-            if verified_end == Some(reported_end) { reported_end } else { self.find_end().await? };
+        // host. Also list the location before skipping entries that this member lacks: another
+        // member may have started the archive since the last listing, and still have those entries.
+        let base = self.step(|_, replica| log_base(replica))?;
+        let is_verified = verified_end == Some(reported_end) && base <= reported_end;
+        let found = if is_verified { reported_end } else { self.find_end().await? };
         let next = self.step(|archive, replica| {
-            if archive.archived() > reported_end || !archive.can_upload(replica) {
+            let is_outdated =
+                archive.archived() > reported_end || log_base(replica) > base.max(found);
+            if is_outdated || !archive.can_upload(replica) {
                 return None;
             }
             let after = found.max(log_base(replica));

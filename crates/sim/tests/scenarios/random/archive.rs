@@ -249,6 +249,13 @@ fn every_entry_is_archived_or_in_a_reported_gap_and_restores_to_the_clusters_dig
     check_seeds("random::archive", 8, play);
 }
 
+/// With this seed, a member finds the location empty, misses the first upload, and installs a
+/// snapshot.
+#[test]
+fn a_member_that_missed_the_first_upload_leaves_no_gap() {
+    play(20_270_109).unwrap();
+}
+
 /// The old cluster has given revisions up to the end of its archive, not only up to the target.
 fn jump(seed: u64) -> Verdict {
     let mut it = Archived::new(seed);
