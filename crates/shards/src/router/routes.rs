@@ -20,7 +20,7 @@ use super::exchange::{
 use super::group::{Group, Report};
 use super::layout::Layout;
 use super::planted::swap_sets;
-use super::saved_request::{BufferPool, append};
+use super::saved_request::{BufferPool, Command, append};
 use super::script_cache::ScriptCache;
 use super::submission::{Part, PartScope};
 
@@ -272,6 +272,29 @@ impl Routes {
             append(args, bytes, spans);
             let weight = bytes.len() - before + args.len() * size_of::<Span>();
             (Request::Call { scope, spec, db, consistency, spans: first..spans.len() }, weight)
+        });
+    }
+
+    /// A faster [`Routes::queue_call`] for a saved command that is sent unchanged and has no
+    /// idempotency key.
+    #[inline]
+    pub(super) fn queue_saved(
+        &mut self,
+        upstream: UpstreamId,
+        id: SessionId,
+        scope: Scope,
+        command: &Command,
+        consistency: Consistency,
+    ) {
+        assert!(!command.has_idempotency_key(), "only a boxed call carries an idempotency key");
+        let &Command { spec, db, .. } = command;
+        self.queue(upstream, id, |Batch { bytes, spans, .. }| {
+            let first = spans.len();
+            let before = bytes.len();
+            command.append_to(bytes, spans);
+            let spans = first..spans.len();
+            let weight = bytes.len() - before + spans.len() * size_of::<Span>();
+            (Request::Call { scope, spec, db, consistency, spans }, weight)
         });
     }
 

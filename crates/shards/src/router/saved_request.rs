@@ -32,28 +32,34 @@ pub(super) enum Work {
 /// A copy of a command. Its buffers come from a pool, so saving a command usually does not
 /// allocate.
 pub(super) struct Command {
-    spec: &'static Spec,
-    db: u8,
-    consistency: Consistency,
+    pub(super) spec: &'static Spec,
+    pub(super) db: u8,
+    pub(super) consistency: Consistency,
     idempotency: Option<Idempotency>,
     bytes: Vec<u8>,
     spans: Vec<Span>,
 }
 
+/// Returns the offset at which the next argument is appended to `bytes`. Offsets fit into 32 bits:
+/// a batch is sent long before it reaches 4 GiB, and no single command is that large.
+#[inline]
+fn end_offset(bytes: &[u8]) -> u32 {
+    u32::try_from(bytes.len()).unwrap_or(u32::MAX)
+}
+
 /// Appends the contents of each argument to `bytes`, and the argument's offsets to `spans`.
 #[inline]
 pub(super) fn append(args: Args<'_>, bytes: &mut Vec<u8>, spans: &mut Vec<Span>) {
-    // Offsets fit into 32 bits: a batch is sent long before it reaches 4 GiB, and no single command
-    // is that large.
-    let offset = |bytes: &Vec<u8>| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     for arg in args.iter_from(0) {
-        let start = offset(bytes);
+        let start = end_offset(bytes);
         bytes.extend_from_slice(arg);
-        spans.push(Span { start, end: offset(bytes) });
+        spans.push(Span { start, end: end_offset(bytes) });
     }
 }
 
 impl Command {
+    /// Borrows the command as a [`Call`]. This validates every argument's span, so read the fields
+    /// directly where the arguments are not needed.
     #[inline]
     pub(super) fn as_call(&self) -> Call<'_> {
         let &Self { spec, db, consistency, .. } = self;
@@ -61,6 +67,19 @@ impl Command {
             unreachable!("a span outside of its command")
         };
         Call { spec, db, args, consistency, idempotency: self.idempotency.as_ref() }
+    }
+
+    pub(super) fn has_idempotency_key(&self) -> bool {
+        self.idempotency.is_some()
+    }
+
+    /// Equivalent to [`append`], but copies all arguments at once because they are contiguous.
+    #[inline]
+    pub(super) fn append_to(&self, bytes: &mut Vec<u8>, spans: &mut Vec<Span>) {
+        let base = end_offset(bytes);
+        bytes.extend_from_slice(&self.bytes);
+        let shift = |span: &Span| Span { start: base + span.start, end: base + span.end };
+        spans.extend(self.spans.iter().map(shift));
     }
 }
 
@@ -123,7 +142,10 @@ impl Work {
     /// Returns whether the request contains a scripting command. A script can write data and then
     /// fail with an error reply.
     pub(super) fn may_fail_halfway(&self) -> bool {
-        self.any_call(|call| call.spec.family == Family::Scripting)
+        match self {
+            Self::Command(command) => command.spec.family == Family::Scripting,
+            Self::Transaction(_) => self.any_call(|call| call.spec.family == Family::Scripting),
+        }
     }
 }
 

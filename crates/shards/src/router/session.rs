@@ -217,7 +217,10 @@ fn update_script_cache(scripts: &mut ScriptCache, work: &Work) {
         _ => {}
     };
     match work {
-        Work::Command(command) => update(command.as_call()),
+        Work::Command(command) if matches!(command.spec.id, Id::Eval | Id::ScriptFlush) => {
+            update(command.as_call());
+        }
+        Work::Command(_) => {}
         Work::Transaction(transaction) => {
             transaction.calls.iter().for_each(|call| update(call.as_call()));
         }

@@ -152,7 +152,13 @@ impl UpstreamSessions {
         let scope = part.scope();
         let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };
         let (call, new_args) = match (&saved.work, rewrite) {
-            (Work::Command(command), Rewrite::Unchanged) => (command.as_call(), None),
+            (Work::Command(command), Rewrite::Unchanged) => {
+                if root.is_none() && !command.has_idempotency_key() {
+                    let scope = scope.unwrap_or(Scope::Root);
+                    return routes.queue_saved(upstream, id, scope, command, consistency);
+                }
+                (command.as_call(), None)
+            }
             (Work::Command(command), Rewrite::Command(spec, args)) => {
                 (Call { spec, ..command.as_call() }, Some(args))
             }
@@ -191,7 +197,7 @@ impl UpstreamSessions {
         let id = self.id;
         let caller = &saved.caller;
         let requested = match &saved.work {
-            Work::Command(command) => command.as_call().consistency,
+            Work::Command(command) => command.consistency,
             Work::Transaction(_) => Consistency::Configured,
         };
         let session = self.find_or_insert(upstream, part.shard);
@@ -281,6 +287,10 @@ impl UpstreamSessions {
                 return Rewrite::Transaction(transaction);
             }
         };
+        let is_plain = saved.blocked.is_none() && command.spec.family != Family::Scripting;
+        if is_plain && matches!(part.target, PartScope::One(_)) {
+            return Rewrite::Unchanged;
+        }
         let Call { spec, db, args, consistency, .. } = command.as_call();
         match (&part.target, &mut saved.blocked) {
             (_, Some(blocked)) => {
