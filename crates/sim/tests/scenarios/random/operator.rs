@@ -8,17 +8,43 @@ mod checks;
 mod faults;
 mod fleet;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_sim::world::Chance;
 
-use self::faults::{Fault, Trigger};
+use self::faults::{Fault, Kind, Trigger};
 use self::fleet::{Entry, Fleet};
 use super::{Verdict, check_seeds};
 
 const SECOND: Duration = Duration::from_secs(1);
-const ROUNDS: usize = 10;
 const SHARDS_MAX: u16 = 5;
+
+/// The choices from which a run draws. A value that is listed twice is twice as likely.
+struct Profile {
+    shards: &'static [u16],
+    spares: Range<u64>,
+    operations: &'static [Operation],
+    faults: &'static [Kind],
+    rounds: usize,
+}
+
+const ALL_OPERATIONS: Profile = Profile {
+    shards: &[0, 1, 2, 2],
+    spares: 0..4,
+    operations: &Operation::WEIGHTED,
+    faults: &[Kind::Restart, Kind::Restart, Kind::Absence, Kind::Absence, Kind::FullDisk],
+    rounds: 10,
+};
+
+/// With a single spare, the policy must reuse a node whose earlier move or split was abandoned.
+const ONE_SPARE: Profile = Profile {
+    shards: &[2],
+    spares: 1..2,
+    operations: &[Operation::Balance, Operation::Balance, Operation::Balance, Operation::Grow],
+    faults: &[Kind::OverlappingAbsences, Kind::OverlappingAbsences, Kind::Absence],
+    rounds: 3,
+};
 
 #[derive(Clone, Copy, Debug)]
 enum Operation {
@@ -101,20 +127,20 @@ impl Operation {
     }
 }
 
-fn start_random_operation(fleet: &mut Fleet, chance: &mut Chance) -> Operation {
-    let operation = *chance.pick(&Operation::WEIGHTED).unwrap();
+fn start_random_operation(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Operation {
+    let operation = *chance.pick(profile.operations).unwrap();
     fleet.record(&format!("{operation:?}"));
     operation.start(fleet, chance);
     operation
 }
 
-fn play_rounds(fleet: &mut Fleet, chance: &mut Chance) -> Verdict {
-    for _ in 0..ROUNDS {
-        let triggers = start_random_operation(fleet, chance).triggers();
-        let fault = Fault::inject(fleet, chance, &triggers);
+fn play_rounds(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Verdict {
+    for _ in 0..profile.rounds {
+        let triggers = start_random_operation(fleet, profile, chance).triggers();
+        let fault = Fault::inject(fleet, chance, profile.faults, &triggers);
         if chance.one_in(3) {
             fleet.run_for(chance.duration(Duration::ZERO..SECOND));
-            start_random_operation(fleet, chance);
+            start_random_operation(fleet, profile, chance);
         }
         fault.run_to_end(fleet, chance);
         if chance.one_in(3) {
@@ -130,18 +156,23 @@ fn play_rounds(fleet: &mut Fleet, chance: &mut Chance) -> Verdict {
     super::ensure(failures.is_empty(), || failures.join("\n"))
 }
 
-fn play(seed: u64) -> Verdict {
+fn play(profile: &Profile, seed: u64) -> Verdict {
     let mut chance = Chance::new(seed, "operator");
-    let mut fleet = Fleet::new(seed, &mut chance);
+    let mut fleet = Fleet::new(seed, profile, &mut chance);
     let _logs = fleet.sim.world.capture_logs();
-    let verdict = play_rounds(&mut fleet, &mut chance);
+    let verdict = play_rounds(&mut fleet, profile, &mut chance);
     eprint!("{}", fleet.sim.world.trace_text());
     verdict.map_err(|failure| format!("{failure}\nafter:\n{}", fleet.history.join("\n")))
 }
 
 #[test]
 fn interrupted_operations_finish_and_every_acknowledged_write_can_be_restored() {
-    check_seeds("random::operator", 8, play);
+    check_seeds("random::operator", 8, |seed| play(&ALL_OPERATIONS, seed));
+}
+
+#[test]
+fn the_only_spare_is_usable_again_after_an_interrupted_operation() {
+    check_seeds("random::operator", 8, |seed| play(&ONE_SPARE, seed));
 }
 
 /// `QUORATE_TEST_BUG` selects one bug by name.
@@ -159,7 +190,7 @@ fn the_planted_bugs_of_operations_are_found() {
         Planted::CoverageUnchecked,
     ] {
         if selected.as_ref().is_none_or(|name| *name == format!("{bug:?}")) {
-            assert!(super::finds(bug, 0..100, play), "{bug:?}");
+            assert!(super::finds(bug, 0..100, |seed| play(&ALL_OPERATIONS, seed)), "{bug:?}");
         }
     }
 }

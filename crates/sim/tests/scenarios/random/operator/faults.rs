@@ -1,5 +1,4 @@
-//! Injects the faults that interrupt administrative operations. Only one node has a fault at a
-//! time.
+//! Injects the faults that interrupt administrative operations.
 
 use std::time::Duration;
 
@@ -11,6 +10,8 @@ use super::fleet::Fleet;
 
 /// A new member has saved its node number, and has received no data yet.
 const REGISTERED: Trigger = Trigger::Logged("added to the cluster");
+/// Longer than the policy waits before it replaces a voter.
+const BEYOND_POLICY: Duration = Duration::from_secs(6);
 
 /// A step of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,10 +62,13 @@ impl Trigger {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+pub(super) enum Kind {
     Restart,
     /// The node is down for longer than the policy waits.
     Absence,
+    /// An absence during which a second node fails, so that the cluster needs the first node as
+    /// soon as it returns.
+    OverlappingAbsences,
     FullDisk,
 }
 
@@ -77,19 +81,23 @@ pub(super) struct Fault {
 
 impl Fault {
     /// Starts a fault at one of `triggers`, on the host that takes the step or on another host.
-    pub(super) fn inject(fleet: &mut Fleet, chance: &mut Chance, triggers: &[Trigger]) -> Self {
+    pub(super) fn inject(
+        fleet: &mut Fleet,
+        chance: &mut Chance,
+        kinds: &[Kind],
+        triggers: &[Trigger],
+    ) -> Self {
         let trigger = chance.pick(triggers).copied();
         let host = trigger.and_then(|trigger| trigger.wait(fleet));
         let victim = match host {
             Some(host) if trigger == Some(REGISTERED) || chance.one_in(3) => host.0.into(),
             _ => *chance.pick(&fleet.running()).unwrap(),
         };
-        let kinds = [Kind::Restart, Kind::Restart, Kind::Absence, Kind::Absence, Kind::FullDisk];
-        let kind = *chance.pick(&kinds).unwrap();
+        let kind = *chance.pick(kinds).unwrap();
         fleet.record(&format!("{kind:?} of {} at {:?}", fleet.name(victim), host.and(trigger)));
         match kind {
             Kind::FullDisk => fleet.sim.world.disk(fleet.sim.host(victim)).fill(0),
-            Kind::Restart | Kind::Absence => {
+            Kind::Restart | Kind::Absence | Kind::OverlappingAbsences => {
                 fleet.hold_down(victim, if chance.one_in(2) { Kill::Power } else { Kill::Process });
             }
         }
@@ -100,14 +108,43 @@ impl Fault {
         let Self { kind, victim } = self;
         fleet.run_for(match kind {
             Kind::Restart => chance.duration(Duration::ZERO..2 * SECOND),
-            Kind::Absence | Kind::FullDisk => chance.duration(6 * SECOND..20 * SECOND),
+            _ => chance.duration(BEYOND_POLICY..20 * SECOND),
         });
-        match kind {
-            Kind::FullDisk => fleet.sim.world.disk(fleet.sim.host(victim)).repair(),
-            Kind::Restart | Kind::Absence if chance.one_in(2) => fleet.change_address(victim),
-            Kind::Restart | Kind::Absence => {}
+        if matches!(kind, Kind::OverlappingAbsences) {
+            let second_victim = *chance.pick(&fleet.running()).unwrap();
+            fleet.record(&format!("{} fails as well", fleet.name(second_victim)));
+            fleet.hold_down(second_victim, Kill::Process);
+            fleet.run_for(BEYOND_POLICY);
+        }
+        if matches!(kind, Kind::FullDisk) {
+            fleet.sim.world.disk(fleet.sim.host(victim)).repair();
+        } else if chance.one_in(2) {
+            fleet.change_address(victim);
         }
         fleet.record(&format!("the fault ends, and the node is at {}", fleet.address(victim)));
-        fleet.held_down = None;
+        fleet.held_down.remove(&victim);
+        if !fleet.held_down.is_empty() {
+            run_with_slow_links(fleet, victim, chance);
+            fleet.held_down.clear();
+        }
+    }
+}
+
+/// Runs the cluster while all messages to and from node `number` are delayed. On a fast network, a
+/// returning node always deletes its obsolete replicas before the policy chooses the node again.
+fn run_with_slow_links(fleet: &mut Fleet, number: u64, chance: &mut Chance) {
+    let host = fleet.sim.host(number);
+    let factor = *chance.pick(&[1, 100, 200, 300]).unwrap();
+    let mut links = Vec::new();
+    for other in fleet.running() {
+        let other = fleet.sim.host(other);
+        links.extend([(host, other), (other, host)]);
+    }
+    for &(from, to) in &links {
+        fleet.sim.world.wire().slow(from, to, factor);
+    }
+    fleet.run_for(chance.duration(BEYOND_POLICY..20 * SECOND));
+    for &(from, to) in &links {
+        fleet.sim.world.wire().hasten(from, to, factor);
     }
 }

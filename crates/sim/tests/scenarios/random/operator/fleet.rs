@@ -14,7 +14,7 @@ use quorate_sim::client::operator::Leaving;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT, PORT};
 use quorate_sim::world::{Chance, Ending, Kill, SimTime};
 
-use super::SECOND;
+use super::{Profile, SECOND};
 use crate::healing::order;
 use crate::queues::Connection;
 use crate::random::archive::place::{Place, schedule};
@@ -96,8 +96,8 @@ pub(super) struct Fleet {
     pub(super) all_archive: bool,
     /// The highest number of voters that any policy has specified.
     pub(super) most_voters_wanted: usize,
-    /// The supervisor does not restart this node.
-    pub(super) held_down: Option<u64>,
+    /// The supervisor does not restart these nodes.
+    pub(super) held_down: BTreeSet<u64>,
     /// The number of removals that were requested since the cluster last converged.
     pub(super) pending_removals: usize,
     pub(super) history: Vec<String>,
@@ -107,9 +107,9 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Starts three voters with an archive and a policy, and up to three spares.
-    pub(super) fn new(seed: u64, chance: &mut Chance) -> Self {
-        let shards = *chance.pick(&[0, 1, 2, 2]).unwrap();
+    /// Starts three voters with an archive and a policy, and the spares of `profile`.
+    pub(super) fn new(seed: u64, profile: &Profile, chance: &mut Chance) -> Self {
+        let shards = *chance.pick(profile.shards).unwrap();
         let all_archive = chance.one_in(2);
         // A single node with a backup location soon loses a shard; three rarely lose the same one.
         let archivers = if seed.is_multiple_of(3) { 3 } else { 1 };
@@ -144,13 +144,13 @@ impl Fleet {
             location,
             all_archive,
             most_voters_wanted: 3,
-            held_down: None,
+            held_down: BTreeSet::new(),
             pending_removals: 0,
             history: vec![format!("{shards} shards; all nodes archive: {all_archive}")],
             next_host: 4,
             removed: BTreeSet::new(),
         };
-        for _ in 0..chance.below(4) {
+        for _ in 0..chance.within(profile.spares.clone()) {
             fleet.add_node(Entry::Joins);
         }
         fleet.run_for(3 * SECOND);
@@ -221,7 +221,7 @@ impl Fleet {
     pub(super) fn hold_down(&mut self, number: u64, how: Kill) {
         self.note_removals();
         self.sim.stop(number, how);
-        self.held_down = Some(number);
+        self.held_down.insert(number);
     }
 
     /// Gives the node another port at its next start.
@@ -265,7 +265,7 @@ impl Fleet {
         self.note_removals();
         for number in self.nodes() {
             let host = self.sim.host(number);
-            if self.sim.world.is_up(host) || self.held_down == Some(number) {
+            if self.sim.world.is_up(host) || self.held_down.contains(&number) {
                 continue;
             }
             // Releases the test's handle, which holds the lock on the data directory.
