@@ -28,7 +28,9 @@ pub(crate) struct WallClock {
 
 /// The library that has to be loaded first; a skip that says so where there is none.
 pub(crate) fn library() -> Option<String> {
-    const ASK: &[&str] = &["faketime", "-f", "+0", "sh", "-c", "echo $LD_PRELOAD"];
+    // `-m` selects the thread-safe library. The default library sometimes returns a wrong time if
+    // two threads read the clock simultaneously.
+    const ASK: &[&str] = &["faketime", "-m", "-f", "+0", "sh", "-c", "echo $LD_PRELOAD"];
     tool::is_there(ASK).then(|| tool::output_of(ASK, "", Duration::from_secs(5)).trim().to_owned())
 }
 

@@ -228,7 +228,7 @@ def later(binary, out, engine):
     """A node whose clock was far ahead. Timestamps never go back, so what it remembers for a quarter of an hour (named
     requests, keys that live for an hour) is still remembered whenever the directory is opened."""
     case = Case(out, f"later-{engine}")
-    code, library, _ = run("faketime", "-f", "+0", "sh", "-c", "printf %s $LD_PRELOAD")
+    code, library, _ = run("faketime", "-m", "-f", "+0", "sh", "-c", "printf %s $LD_PRELOAD")
     if code:
         raise Failed("this case needs faketime (apt install faketime)")
     env = {"LD_PRELOAD": library.decode(), "FAKETIME": "+23000d", "FAKETIME_DONT_FAKE_MONOTONIC": "1",
