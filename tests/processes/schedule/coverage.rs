@@ -44,6 +44,9 @@ fn a_shard_on_nodes_with_no_archive_or_another_raises_an_alarm_and_fails_a_resto
     cluster.add_with_flags(JoinMode::Join, &flags(&place));
     crate::shards::wait_for_members(&cluster, "n1 n2 n3");
     done(&["member", "policy", "--voters", "3", "--addr", &addr]);
+    // Before the first balance, new nodes copy every shard. The planner prefers existing copies, so
+    // the placement would depend on which copies had started.
+    done(&["shard", "balance", "--addr", &addr]);
     let [new, _] = [(); 2].map(|()| cluster.add(JoinMode::Join));
     cluster.add_with_flags(JoinMode::Join, &flags(&other));
     cluster.wait_until_ready();
