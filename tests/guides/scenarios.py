@@ -85,6 +85,8 @@ def members(cluster: Cluster, page: Page) -> None:
 
 def replace_machines(cluster: Cluster, page: Page) -> None:
     cluster.create(zones=True)
+    # A new cluster records its members' zones, and rejects other membership changes meanwhile.
+    until("all zones are recorded", lambda: cluster.run("quorate member list").count("eu-1") == 3)
     cluster.run(page["member policy"])
     cluster.hosts["n4"].start(page["serve"])
     until("n4 is a spare", lambda: re.search(r"n4 .* spare", cluster.run(page["member list"])))
@@ -145,7 +147,8 @@ def encrypt_backups(cluster: Cluster, page: Page) -> None:
         # The copy contains only the newest key, so verification proves that the nodes use that key.
         cluster.run("grep ^AGE-SECRET-KEY /etc/quorate/backup-key | tail -n 1 > copy-of-the-key")
         until("the newest key decrypts the newest backup", lambda: cluster.run(page["verify"]))
-        assert max(cluster.backups()).read_bytes().startswith(b"age-encryption.org/v1")
+        newest = max(cluster.backups(), key=lambda file: int(file.stem.rpartition("-")[2]))
+        assert newest.read_bytes().startswith(b"age-encryption.org/v1")
 
 
 def restore(cluster: Cluster, page: Page) -> None:
