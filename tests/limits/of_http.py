@@ -36,6 +36,13 @@ def a_body_with_many_pairs(t: Trial, size: int) -> None:
     assert t.link.ask("DBSIZE") == count
 
 
+@stated.ADMIN_BODY.case("413", short=True)
+def a_padded_body_of_a_lease_request(t: Trial, size: int) -> None:
+    lease = json.loads(t.http().ask("POST", "/v1/versioned/leases", to_json({"ttl": 600}).ljust(size)))
+    assert int(lease["ttl"]) == 600
+    t.http().ask("DELETE", f"/v1/versioned/leases/{lease['id']}")
+
+
 @stated.PAIRS.case("400.*pairs", shards=NEVER)
 def many_pairs(t: Trial, size: int) -> None:
     t.http().ask("POST", "/key", to_json({key.decode(): "v" for key in names(size)}))

@@ -126,6 +126,7 @@ MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("unre
 
 # HTTP
 
+ADMIN_BODY = limit("http-admin-body", "64 KiB", ONLY_HTTP, "", http("the JSON body of a cluster, settings, lease or compaction request"))
 PAIRS = limit("http-pairs", "524,287", ONLY_HTTP, "", http("pairs in one `POST /key`"))
 HTTP_COMMANDS = limit("http-commands", "16,384", ONLY_HTTP, "", http("commands in one request"))
 HTTP_ARGUMENTS = limit("http-arguments", "131,072", ONLY_HTTP, "", http("commands in one request"))
