@@ -7,12 +7,13 @@ import sys
 
 from kit import Dead, Failed
 
-from . import journey, waits
+from . import applications, journey, waits
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/growth/run", description=__doc__)
     parser.add_argument("--kills", action="store_true", help="kill -9 a node and the waiting command at each step")
+    parser.add_argument("--applications", action="store_true", help="instead, give real job queues and caches their own shards")
     parser.add_argument("--waits", action="store_true", help="measure the longest wait of a command in splits and moves")
     parser.add_argument("--rate", type=int, default=30_000, help="with --waits: at most so many writes a second")
     parser.add_argument("--engine", choices=["memory", "disk"], default="memory")
@@ -20,14 +21,18 @@ def main() -> int:
     options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
     if not os.access(binary, os.X_OK):
         parser.error(f"{binary} is missing: run cargo build --release")
-    if options.waits and options.kills:
-        parser.error("waits are measured without kills")
+    if options.waits and (options.kills or options.applications):
+        parser.error("--waits can't be combined with --kills or --applications")
     mode = f"--waits --rate {options.rate}" if options.waits else f"{'--kills ' * options.kills}--seed {options.seed}"
+    if options.applications:
+        mode = "--applications" + " --kills" * options.kills
     line = f"tests/growth/run {mode} --engine {options.engine}"
     print(line)
     try:
         if options.waits:
             faults = waits.measure(binary, options.engine, options.rate)
+        elif options.applications:
+            faults = applications.separate(binary, options.engine, options.kills)
         else:
             faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
     except (Dead, Failed) as failure:

@@ -250,8 +250,10 @@ def grow(cluster: Cluster, page: Page) -> None:
         return all(host.name in plan for host in added)
 
     cluster.create()
-    for pattern in ["--dry-run", "grow 4$", "shard split", "member policy"]:
-        cluster.run(page[pattern])
+    cluster.run(page["cache add"])
+    for pattern in ["shard plan", "shard grow", "split --prefix", "split --database"]:
+        cluster.run(page[pattern].plus("--watch 1s"))
+    cluster.run(page["member policy"])
     added = cluster.select("n4 n5 n6")
     for host in added:
         host.start(page["serve"])
@@ -260,11 +262,20 @@ def grow(cluster: Cluster, page: Page) -> None:
     until("the balance includes all new nodes", balance_uses_all_nodes)
     cluster.run(page["balance"])
     rows = shard_rows(cluster.run(page["shard list"]))
-    assert len(rows) == 5 and "4247-4247" in rows[4]
+    assert len(rows) == 5 and "cache:" in rows[2] and "database 3" in rows[4]
     assert all(host.name in "".join(rows) for host in added)
     cluster.run(page["member remove"])
     cluster.hosts["n6"].expect_exit(3)
     expect_greeting(cluster.hosts["n4"])
+
+
+def grow_by_slots(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    for command in page.commands:
+        cluster.run(command)
+    rows = shard_rows(cluster.run("quorate shard list"))
+    assert len(rows) == 5 and "4247-4247" in rows[4]
+    expect_greeting(cluster.n2)
 
 
 def shards(cluster: Cluster, page: Page) -> None:
@@ -277,6 +288,7 @@ def cache(cluster: Cluster, page: Page) -> None:
     cluster.create()
     for command in page.commands:
         cluster.run(command)
+    cluster.run("quorate cache add --prefix large:")
     fill_memory(cluster)
     until("keys are evicted", lambda: re.search(r"evicted_keys:[1-9]", cluster.n1.redis("INFO stats")))
 
@@ -353,5 +365,5 @@ def troubleshooting(cluster: Cluster, page: Page) -> None:
 SCENARIOS: dict[str, Callable[[Cluster, Page], None]] = {
     scenario.__name__.replace("_", "-"): scenario
     for scenario in [lose_a_region, grow, members, change_engine, undo, encrypt_backups, replace_machines, deploy, settings, backup, restore,
-                     recover, shards, cache, out_of_memory, upgrade, users, slow_commands, monitoring, troubleshooting]
+                     recover, grow_by_slots, shards, cache, out_of_memory, upgrade, users, slow_commands, monitoring, troubleshooting]
 }

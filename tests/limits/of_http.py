@@ -36,6 +36,21 @@ def a_body_with_many_pairs(t: Trial, size: int) -> None:
     assert t.link.ask("DBSIZE") == count
 
 
+def check_split(t: Trial, prefixes: list[str]) -> None:
+    body = to_json({"prefixes": [{"database": 1, "prefix": prefix} for prefix in prefixes]})
+    t.http().ask("POST", "/v1/cluster/shards/split?dry_run=true", body)
+
+
+@stated.PREFIXES.case("400.*prefixes")
+def a_split_with_many_prefixes(t: Trial, size: int) -> None:
+    check_split(t, [f"{number}:" for number in range(size)])
+
+
+@stated.PREFIX_BYTES.case("400.*shorter prefix")
+def a_split_with_a_long_prefix(t: Trial, size: int) -> None:
+    check_split(t, ["p" * size])
+
+
 @stated.ADMIN_BODY.case("413", short=True)
 def a_padded_body_of_a_lease_request(t: Trial, size: int) -> None:
     lease = json.loads(t.http().ask("POST", "/v1/versioned/leases", to_json({"ttl": 600}).ljust(size)))

@@ -182,6 +182,8 @@ SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards per cluster
 MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("shards per node"),
                elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
                         "it needs a cluster of its own"))
+PREFIXES = limit("prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
+PREFIX_BYTES = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))
 NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "The name of this node"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.

@@ -1,6 +1,7 @@
 //! Tests that a running node immediately applies settings changed through `CONFIG SET`,
 //! `quorate config` or SIGHUP.
 
+mod caches;
 mod cluster_wide;
 mod operator;
 

@@ -5,6 +5,8 @@ mod clients;
 mod import;
 mod machines;
 mod orders;
+mod plan;
+mod prefixes;
 mod seen;
 
 use serde_json::Value;

@@ -23,7 +23,7 @@ fn raised(cluster: &Cluster, shard: usize) -> Option<String> {
         _ => line.contains(&format!("shard={shard}}}")),
     };
     let logs: String = (0..3).map(|node| cluster.log_text(node)).collect();
-    let lines = logs.lines().filter(|line| line.contains("the cluster writes format 5"));
+    let lines = logs.lines().filter(|line| line.contains("the cluster writes format 6"));
     lines.filter(is_of_group).min().map(str::to_owned)
 }
 
@@ -39,38 +39,38 @@ fn each_shard_raises_its_format_after_the_root() {
     }
 }
 
-/// Takes three nodes to format 5 under writes, with one step back on the way.
+/// Takes three nodes to format 6 under writes, with one step back on the way.
 #[track_caller]
 fn upgrade(cluster: &mut Cluster) {
     let load = Load::start(cluster, 3);
     load.go_on(30);
     for node in [0, 1] {
-        knows(cluster, node, "1-5");
+        knows(cluster, node, "1-6");
         assert_eq!(cluster.terminate(node).code(), Some(0));
         cluster.restart(node);
         cluster.wait_until_ready();
         load.go_on(30);
         assert_eq!(
             (0..3).map(|node| format(cluster, node)).max(),
-            Some(4),
+            Some(5),
             "one member knows only the old one"
         );
     }
     // So far there is a way back.
-    knows(cluster, 1, "1-4");
+    knows(cluster, 1, "1-5");
     cluster.terminate(1);
     cluster.restart(1);
     cluster.wait_until_ready();
     load.go_on(30);
     for node in [1, 2] {
-        knows(cluster, node, "1-5");
+        knows(cluster, node, "1-6");
         cluster.terminate(node);
         cluster.restart(node);
         cluster.wait_until_ready();
     }
     until("all write the new format", LONG, || {
         let found: Vec<_> = (0..3).map(|node| format(cluster, node)).collect();
-        if found == [5, 5, 5] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [6, 6, 6] { Ok(()) } else { Err(format!("{found:?}")) }
     });
     load.go_on(30);
     let ledger = load.stop();
@@ -85,26 +85,26 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
 
     // Now there is no way back: not for a member, and not for a node that comes in.
     cluster.terminate(2);
-    knows(&mut cluster, 2, "1-4");
+    knows(&mut cluster, 2, "1-5");
     cluster.restart(2);
     assert_eq!(cluster.wait_for_end(2, LONG).code(), Some(1));
     let text = cluster.log_text(2);
     assert!(
-        text.contains("the cluster writes format 5") && text.contains("run a newer version"),
+        text.contains("the cluster writes format 6") && text.contains("run a newer version"),
         "{text}"
     );
     let old = cluster.add(JoinMode::Join);
-    cluster.wait_for_log(old, "supports formats up to 4: run a newer version");
+    cluster.wait_for_log(old, "supports formats up to 5: run a newer version");
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);
     // One that is too new is told to wait for a version in between.
     let first = cluster.addr(0).to_owned();
     let new = cluster.plan(&["--join", &first]);
-    knows(&mut cluster, new, "6-7");
+    knows(&mut cluster, new, "7-8");
     cluster.restart(new);
-    cluster.wait_for_log(new, "at least format 6");
+    cluster.wait_for_log(new, "at least format 7");
     cluster.kill(&[new]);
-    knows(&mut cluster, 2, "1-5");
+    knows(&mut cluster, 2, "1-6");
     cluster.restart(2);
     cluster.wait_for_voters(3);
 }

@@ -384,6 +384,20 @@ def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
         node.kill()
 
 
+def check_split(binary: str, data: str, engine: str) -> Iterator[str]:
+    """Upgrades a node of a release, and then moves database 5 to its own shard."""
+    folder = unpack(data, f"{engine}-stopped")
+    node = Node(binary, "n1", os.path.join(folder, "n1"), "--engine", engine).start().ready()
+    wanted = read(node)
+    until("the format is raised", lambda: http_("GET", node.port, "/v1/node").json()["format"] >= 5)
+    # A node that has just started refuses a split until it has measured its free space.
+    until("the split", lambda: output_of(binary, "shard", "split", "--database", "5", "--yes", "--force", "--addr", node.addr) is not None)
+    yield from differences("after the split, ", wanted, read(node))
+    node.kill()
+    yield from differences("after the split and a restart, ", wanted, read(node.start().ready()))
+    node.kill()
+
+
 def check_archive(binary: str, place: str, engine: str) -> Iterator[str]:
     yield from differences("after a replay, ", load(place, "digests.json"), replay_archive(binary, place, engine))
 
@@ -422,6 +436,8 @@ def check(binary: str) -> bool:
     for pattern, check_folder in (("*/shards", check_sharded), ("archives/*", check_archive)):
         for name, folder in folders_in_data(pattern):
             checks |= {f"{name}, {engine}": check_folder(binary, folder, engine) for engine in ENGINES}
+    for name, folder in folders_in_data("b901d0c6/types"):
+        checks |= {f"{name}, split, {engine}": check_split(binary, folder, engine) for engine in ENGINES}
     for name, folder in folders_in_data("*/types"):
         checks |= {f"{name}/{engine}-{kind}": check_case(binary, folder, engine, kind) for engine, kind in CASES}
 

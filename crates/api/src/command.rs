@@ -39,7 +39,7 @@ pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 struct Format(u64);
 
 /// The highest cluster format version that any command requires.
-pub const FORMAT_NEWEST: u64 = 4;
+pub const FORMAT_NEWEST: u64 = 5;
 
 /// The families in the order of the documentation.
 const FAMILIES: [&[Spec]; 17] = [

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::prefix::Prefix;
 use crate::shards::{ShardId, Slots};
 use crate::size;
 
@@ -37,6 +38,18 @@ pub enum Order {
     },
     /// Run the checks of [`Order::Split`] without changing anything.
     CheckSplit(Slots),
+    /// Move `prefixes` to a namespace of their own, unless that namespace exists, and then split
+    /// the namespace by hash slots until it has `shards` shards.
+    Namespace {
+        /// The prefixes of the namespace.
+        prefixes: Vec<Prefix>,
+        /// The target number of shards of the namespace. With 1, the namespace stays whole.
+        shards: u16,
+        /// Skip the checks that an operator may override.
+        is_forced: bool,
+        /// Run the checks without changing anything.
+        is_dry_run: bool,
+    },
 }
 
 /// The phases of a shard split, in order.

@@ -34,8 +34,10 @@ mod kind;
 pub mod limits;
 pub mod log;
 pub mod name;
+pub mod namespace;
 pub mod placement;
 pub mod policy;
+pub mod prefix;
 pub mod reply;
 pub mod scope;
 pub mod shards;
@@ -47,6 +49,7 @@ pub mod stream_fields;
 pub mod stub;
 pub mod topology;
 pub mod tracking;
+pub mod traffic;
 pub mod versioned;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};

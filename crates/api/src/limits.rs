@@ -72,6 +72,10 @@ pub const VOTERS_MAX: usize = 7;
 pub const MEMBERS_MAX: usize = 32;
 /// The maximum number of shards in a cluster. Every node keeps a few statistics for each shard.
 pub const SHARDS_MAX: usize = 128;
+/// The maximum number of prefixes in all namespaces together, and in the list of caches.
+pub const PREFIXES_MAX: usize = 256;
+/// The maximum length of the prefix of a namespace or a cache.
+pub const PREFIX_BYTES_MAX: usize = 128;
 /// The maximum number of shard replicas on one node. Each replica uses threads, files and
 /// connections.
 pub const MACHINE_SHARDS_MAX: usize = 64;

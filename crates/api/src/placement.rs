@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::growth::SplitProgress;
+use crate::prefix::Prefix;
 use crate::shards::{ShardId, ShardMap, Split};
 
 /// The role that a node should have in a shard.
@@ -87,6 +88,9 @@ pub struct LayoutStatus {
     pub map: Arc<ShardMap>,
     /// The target number of shards. Splits continue until the cluster reaches this number.
     pub wanted_shards: u16,
+    /// The prefixes of the namespace that those splits create or spread, or an empty list for the
+    /// default namespace.
+    pub wanted_prefixes: Vec<Prefix>,
     /// The split in progress, if any.
     pub split: Option<Split>,
     /// The progress of the current split. The final cleanup phase is reported after `split` has

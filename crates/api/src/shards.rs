@@ -1,14 +1,19 @@
 //! Defines shards and the map that assigns hash slots to their Raft groups (`docs/decisions/0070`).
 
 mod changes;
+mod map;
+mod ownership;
 
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+pub use self::map::ShardMap;
+pub use self::ownership::{KeySet, Ownership, Split};
 use crate::Status;
-use crate::limits::SHARDS_MAX;
+use crate::namespace::NamespaceId;
 use crate::placement::Wanted;
+use crate::prefix::Prefix;
 use crate::slot::SLOTS;
 
 /// The ID of a shard. IDs start at 1.
@@ -18,7 +23,7 @@ pub struct ShardId(pub u16);
 impl ShardId {
     /// Identifies the root group, which owns no slots in a sharded cluster.
     pub const ROOT: Self = Self(0);
-    /// The first shard, which also stores databases 1 to 15.
+    /// The first shard, which also stores databases 1 to 15 of the default namespace.
     pub const FIRST: Self = Self(1);
 
     /// Returns this shard's item from a per-shard list that starts with shard 1.
@@ -125,6 +130,12 @@ impl Slots {
         Self(Vec::from([0..=SLOTS - 1]))
     }
 
+    /// Returns true if the set contains every slot.
+    #[inline]
+    pub fn is_all(&self) -> bool {
+        self.count() == usize::from(SLOTS)
+    }
+
     /// Returns the number of slots in the set.
     pub fn count(&self) -> usize {
         self.0.iter().map(ExactSizeIterator::len).sum()
@@ -163,108 +174,6 @@ impl std::str::FromStr for Slots {
     }
 }
 
-/// A shard split that is planned or in progress.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Split {
-    /// An increasing number that is unique among all splits of the cluster, including cancelled
-    /// splits.
-    pub number: u64,
-    /// The Raft group that is being split. If this is the root group, it hands over all slots and
-    /// databases 1 to 15.
-    pub parent: ShardId,
-    /// The new shard, which gets the next number.
-    pub child: ShardId,
-    /// The slots that move to the new shard.
-    pub slots: Slots,
-    /// The names of the nodes that will be the new shard's voters.
-    pub machines: Vec<String>,
-}
-
-/// Maps each hash slot to a shard. The map is used only for routing: each shard's own replicated
-/// state determines which slots the shard serves.
-///
-/// Before the first split, the map is empty and the root group stores all keys.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct ShardMap {
-    /// The slots of shard 1 come first.
-    shards: Vec<Slots>,
-    by_slot: Vec<ShardId>,
-}
-
-impl fmt::Debug for ShardMap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
-    }
-}
-
-impl ShardMap {
-    /// Creates a map from the slots of each shard. Returns `None` if there are too many shards, or
-    /// if a slot does not belong to exactly one shard. An empty list produces the map of an
-    /// unsharded cluster.
-    pub fn new(shards: Vec<Slots>) -> Option<Self> {
-        if shards.is_empty() {
-            return Some(Self::default());
-        }
-        if shards.len() > SHARDS_MAX {
-            return None;
-        }
-        let mut by_slot = vec![None; usize::from(SLOTS)];
-        for (shard, slots) in (1..).map(ShardId).zip(&shards) {
-            for slot in slots.ranges().iter().cloned().flatten() {
-                if by_slot.get_mut(usize::from(slot))?.replace(shard).is_some() {
-                    return None;
-                }
-            }
-        }
-        Some(Self { shards, by_slot: by_slot.into_iter().collect::<Option<_>>()? })
-    }
-
-    /// The map of a new cluster: `count` shards with one range each, of nearly the same size.
-    ///
-    /// # Panics
-    /// `count` is 0, or above [`SHARDS_MAX`].
-    pub fn even(count: u16) -> Self {
-        let start = |shard: u16| shard * (SLOTS / count) + shard.min(SLOTS % count);
-        let slots = |shard| Slots(Vec::from([start(shard)..=start(shard + 1) - 1]));
-        Self::new((0..count).map(slots).collect()).expect("a number of shards within the limit")
-    }
-
-    /// Returns the map that results from `split`. Returns `None` unless the new shard has the next
-    /// ID, the parent owns the moved slots, and every shard is left with at least one slot.
-    pub fn after(&self, split: &Split) -> Option<Self> {
-        let Split { parent, child, slots, .. } = split;
-        let mut shards = self.shards.clone();
-        if let Some(at) = usize::from(parent.0).checked_sub(1) {
-            let left = shards.get_mut(at)?;
-            *left = left.filter(|slot| !slots.contains(slot));
-        }
-        shards.push(slots.clone());
-        let is_next = usize::from(child.0) == shards.len();
-        Self::new(shards).filter(|map| is_next && map.shards.iter().all(|it| it.count() > 0))
-    }
-
-    /// Returns the Raft group that owns `slot`.
-    #[inline]
-    pub fn shard_of(&self, slot: u16) -> ShardId {
-        self.by_slot.get(usize::from(slot)).copied().unwrap_or(ShardId::ROOT)
-    }
-
-    /// All shards, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (ShardId, &Slots)> {
-        (1..).map(ShardId).zip(&self.shards)
-    }
-
-    /// The slots of `shard`.
-    pub fn slots(&self, shard: ShardId) -> Option<&Slots> {
-        shard.pick(&self.shards)
-    }
-
-    /// How many shards there are.
-    pub fn count(&self) -> u16 {
-        u16::try_from(self.shards.len()).unwrap_or(u16::MAX)
-    }
-}
-
 /// The status of a shard as seen by one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShardStatus {
@@ -272,6 +181,12 @@ pub struct ShardStatus {
     pub shard: ShardId,
     /// The shard's slots, or an empty set if this node has not received the shard map yet.
     pub slots: Slots,
+    /// The namespace to which the slots belong.
+    pub namespace: NamespaceId,
+    /// The prefixes of that namespace. The default namespace has none.
+    pub prefixes: Vec<Prefix>,
+    /// True if the namespace is not spread, so that any request can use all of its keys.
+    pub is_whole: bool,
     /// The latest status of this node's replica of the shard, if there is one.
     pub member: Option<Arc<Status>>,
     /// The best known status of the shard. This is the local replica's status while that replica is
@@ -311,6 +226,7 @@ impl ShardStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::SHARDS_MAX;
 
     fn slots(ranges: &[(u16, u16)]) -> Option<Slots> {
         Slots::new(ranges.iter().map(|(first, last)| *first..=*last).collect())
@@ -334,7 +250,7 @@ mod tests {
     fn a_split_takes_some_slots_of_its_parent_or_all_of_the_root() {
         let after = |map: &ShardMap, parent, child, ranges: &[(u16, u16)]| {
             let (parent, child, slots) = (ShardId(parent), ShardId(child), slots(ranges)?);
-            map.after(&Split { number: 1, parent, child, slots, machines: Vec::new() })
+            map.after(&Split { number: 1, parent, child, slots, ..Split::default() })
         };
         let (none, all) = (ShardMap::default(), [(0, SLOTS - 1)]);
         assert_eq!((none.shard_of(7), after(&none, 0, 1, &[(0, 9)])), (ShardId::ROOT, None));

@@ -264,6 +264,9 @@ pub struct Status {
     pub max_memory_bytes: u64,
     /// The eviction settings that apply when the memory limit is reached.
     pub eviction: crate::EvictionSettings,
+    /// Whether this Raft group has a key that both the cache list and the policy allow to evict.
+    /// `None` if the cache list is empty.
+    pub can_evict_caches: Option<bool>,
     /// True while key expiry is suspended because an import is in progress.
     pub holds_expiry: bool,
     /// True while requests on versioned keys are refused because an import from etcd is in
@@ -323,6 +326,9 @@ impl Status {
 
     /// Returns true if any key is eligible for eviction under the eviction policy.
     pub fn can_evict(&self) -> bool {
+        if let Some(has_victims) = self.can_evict_caches {
+            return has_victims || self.shard_members().any(Self::can_evict);
+        }
         let policy = self.eviction.policy;
         let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
             *(if policy.is_volatile() { expiring } else { keys }) > 0

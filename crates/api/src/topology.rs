@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 
 use crate::Status;
+use crate::namespace::{NAMESPACES_FORMAT, NamespaceId};
 use crate::shards::ShardStatus;
 use crate::slot::SLOTS;
 use crate::status::MemberStatus;
@@ -25,8 +26,8 @@ pub struct Topology {
 }
 
 /// A node that is reported as a Redis Cluster master. In an unsharded cluster, the leader is the
-/// only master. In a sharded cluster, every node is the master of the slots whose shards it leads,
-/// because a Redis Cluster node cannot be both a master and a replica.
+/// only master. In a sharded cluster, the masters are the nodes that lead shards of the default
+/// namespace. Only the remaining nodes are replicas, because a Redis Cluster node cannot be both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Master {
     /// The node that acts as the master.
@@ -58,7 +59,9 @@ impl Master {
         }
         let alone = |member| Self { member, slots: Vec::new(), epoch: 0, replicas: Vec::new() };
         let mut masters = Vec::from_iter([leader].into_iter().chain(followers).map(alone));
-        for ShardStatus { slots, known: shard, .. } in &status.shards {
+        // Other namespaces have the same slots, and clients can't route by prefix.
+        let shards = status.shards.iter().filter(|it| it.namespace == NamespaceId::DEFAULT);
+        for ShardStatus { slots, known: shard, .. } in shards {
             // A machine has one name in all groups, but a number in each.
             let leader = shard.members.iter().find(|it| it.node == shard.last_leader);
             let machine = leader.and_then(|it| status.members.iter().find(|of| of.id == it.id));
@@ -69,6 +72,24 @@ impl Master {
                 master.slots.extend_from_slice(slots.ranges());
                 master.slots.sort_by_key(|range| *range.start());
                 master.epoch = master.epoch.max(shard.term);
+            }
+        }
+        // All nodes must name the same first master, and older releases name the root's leader.
+        if status.format >= NAMESPACES_FORMAT {
+            masters.sort_by(|a, b| a.member.id.cmp(&b.member.id));
+        }
+        Self::assign_replicas(masters)
+    }
+
+    /// Distributes the nodes without slots evenly among the other nodes, as their replicas.
+    fn assign_replicas(nodes: Vec<Self>) -> Vec<Self> {
+        let (mut idle, mut masters): (Vec<_>, Vec<_>) =
+            nodes.into_iter().partition(|node| node.slots.is_empty());
+        // Usable nodes come first, so that as many masters as possible get one.
+        idle.sort_by_key(|node| !node.member.has_data_to_offer());
+        for node in idle {
+            if let Some(master) = masters.iter_mut().min_by_key(|it| it.replicas.len()) {
+                master.replicas.push(node.member);
             }
         }
         masters
@@ -171,10 +192,12 @@ pub fn node_id(cluster: &str, node: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shards::ShardId;
 
     fn status(last_leader: u64, addrs: [&str; 3]) -> Status {
         let member = |(node, addr): (u64, &str)| MemberStatus {
             node,
+            id: addr.to_owned(),
             addr: addr.to_owned(),
             ..MemberStatus::default()
         };
@@ -188,6 +211,23 @@ mod tests {
         let addrs: Vec<_> = topology.own_group().unwrap().members().map(|it| &it.addr).collect();
         assert_eq!(addrs, ["c:1", "a:1"]);
         assert_eq!(Topology::of(&status(2, ["a:1", "", "c:1"])).groups, []);
+    }
+
+    #[test]
+    fn leaders_of_the_default_namespace_are_masters_and_other_nodes_are_replicas() {
+        let addrs = ["a:1", "b:1", "c:1"];
+        let shard = |leader: u16, namespace, slots: &str| ShardStatus {
+            slots: slots.parse().unwrap(),
+            namespace: NamespaceId::new(namespace).unwrap(),
+            ..ShardStatus::of_member(ShardId(leader), status(leader.into(), addrs))
+        };
+        let shards = vec![shard(1, 1, "0-99"), shard(2, 2, "0-16383"), shard(3, 1, "100-16383")];
+        let root = Status { shards, format: NAMESPACES_FORMAT, ..status(3, addrs) };
+        let masters = Topology::of(&root).masters;
+        let nodes = |master: &Master| Vec::from_iter(master.members().map(|it| it.addr.clone()));
+        assert_eq!(Vec::from_iter(masters.iter().map(nodes)), [vec!["a:1", "b:1"], vec!["c:1"]]);
+        let slots = Vec::from_iter(masters.into_iter().flat_map(|master| master.slots));
+        assert_eq!(slots, [0..=99, 100..=16383]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! directory of a stopped node.
 
 pub(crate) mod backup;
+pub(crate) mod cache;
 pub(crate) mod config;
 pub(crate) mod data;
 pub(crate) mod destination;
@@ -12,6 +13,7 @@ pub(crate) mod import;
 pub(crate) mod inspect;
 pub(crate) mod lists;
 pub(crate) mod member;
+pub(crate) mod prefixes;
 pub(crate) mod recover;
 pub(crate) mod shard;
 pub(crate) mod shell;

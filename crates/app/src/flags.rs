@@ -3,6 +3,7 @@
 //! everywhere: `--data-dir`, `QUORATE_DATA_DIR`, `data-dir`.
 
 mod backup;
+mod cache;
 #[cfg(test)]
 mod chart;
 mod config;
@@ -22,6 +23,7 @@ mod recover;
 pub(crate) mod s3;
 mod serve;
 mod shard;
+pub(crate) mod shard_plan;
 mod shared;
 mod shell;
 mod status;
@@ -121,11 +123,15 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::REPLACE,
     &member::POLICY,
     SHARD_LIST,
+    &shard_plan::TABLE,
     &shard::GROW,
     &shard::SPLIT,
     &shard::BALANCE,
     &shard::CANCEL,
     &shard::ADOPT,
+    &cache::LIST,
+    &cache::ADD,
+    &cache::REMOVE,
     &config::SHOW,
     &config::SET,
     &config::RESET,
@@ -151,6 +157,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
     ("shard", "Shows, splits and moves the shards of a cluster"),
+    ("cache", "Limits eviction to certain key prefixes or databases"),
     ("config", "Shows and changes the settings of all members"),
     ("backup", "Creates, lists, verifies and restores backups, and searches the log archive"),
     ("inspect", "Shows the contents of a stopped node's data directory without modifying it"),

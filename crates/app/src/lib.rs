@@ -19,8 +19,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use commands::{
-    backup, config, data, doctor, export, health, import, inspect, member, recover, shell, status,
-    versioned,
+    backup, cache, config, data, doctor, export, health, import, inspect, member, recover, shell,
+    status, versioned,
 };
 use failure::Failure;
 
@@ -69,6 +69,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "status" => status::run(invocation.flags, &mut out),
         "slowlog" => commands::lists::slowlog::run(invocation.flags, &mut out),
         "clients" => commands::lists::clients::run(invocation.flags, &mut out),
+        "shard plan" => commands::shard::plan::run(invocation.flags, &mut out),
         "shard list" => commands::shard::list(invocation.flags, &mut out),
         name if name.starts_with("shard ") => {
             commands::shard::orders::run(table, invocation.flags, &mut out)
@@ -78,6 +79,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "recover" => recover::run(invocation.flags, &mut out),
         name if name.starts_with("member ") => member::run(table, invocation.flags, &mut out),
         name if name.starts_with("config ") => config::run(table, invocation.flags, &mut out),
+        name if name.starts_with("cache ") => cache::run(table, invocation.flags, &mut out),
         "backup create" => backup::create(invocation.flags, &mut out),
         "backup list" => backup::list(invocation.flags, &mut out),
         "backup log" => backup::log::run(invocation.flags, &mut out),

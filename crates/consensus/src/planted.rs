@@ -185,6 +185,20 @@ bugs! {
     ShardPromotesFirst,
     /// No node checks that every group has a member with the archive's location.
     CoverageUnchecked,
+    /// A shard that has given a namespace away accepts requests with an older version.
+    OldVersionAccepted,
+    /// A script may access an undeclared key of another namespace.
+    ScriptLeavesNamespace,
+    /// The removal of foreign keys assigns each key to its shortest prefix instead of its longest.
+    RemovalByShortestPrefix,
+    /// A SCAN of several namespaces continues at the highest of their cursors.
+    ScanTakesHighestCursor,
+    /// In a whole namespace, the router does not order a retried request with other requests.
+    RetryOvertakesInNamespace,
+    /// EVICT deletes a key that is no longer in the list of caches.
+    EvictIgnoresCacheList,
+    /// Recovery leaves the keys of a prefix in both the parent and the child of a split.
+    RecoveryKeepsPrefixTwice,
 }
 
 thread_local! {

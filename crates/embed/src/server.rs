@@ -548,6 +548,7 @@ fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Us
 /// What the Redis front-end takes from the settings of its node.
 fn resp_options(node: &Config) -> quorate_resp::Options {
     quorate_resp::Options {
+        tap: node.tap.clone(),
         is_unlocked: node.unlock,
         version: node.version.to_owned(),
         master_name: node.master_name.clone(),
@@ -560,6 +561,7 @@ fn resp_options(node: &Config) -> quorate_resp::Options {
 /// What the HTTP front-end takes from its node.
 fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Options {
     quorate_http::Options {
+        tap: node.tap.clone(),
         is_unlocked: node.unlock,
         consistency: node.consistency,
         audit: audit.clone(),

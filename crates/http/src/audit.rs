@@ -2,6 +2,7 @@
 
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::growth::Order;
+use quorate_api::prefix::Prefix;
 use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place};
 
 /// The record of a request; `None` for one that changes nothing and shows no data.
@@ -33,7 +34,14 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
             Order::Split(slots) => format!("split {slots}"),
             Order::Cancel => "cancel".to_owned(),
             Order::Adopt => "adopt".to_owned(),
-            Order::Show | Order::CheckGrow { .. } | Order::CheckSplit(_) => return None,
+            Order::Namespace { prefixes, shards, is_forced, is_dry_run: false } => {
+                let forced = if *is_forced { ", forced" } else { "" };
+                format!("grow {} to {shards}{forced}", Prefix::describe_all(prefixes))
+            }
+            Order::Show
+            | Order::CheckGrow { .. }
+            | Order::CheckSplit(_)
+            | Order::Namespace { is_dry_run: true, .. } => return None,
         }),
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])

@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Caller, Ended, Known, Logins, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
+use quorate_api::traffic::{Observed, Origin, Tap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Refusal, Request};
 use quorate_api::{
@@ -60,6 +61,7 @@ pub(crate) struct Client {
     /// For the events of watches, so that slow watchers take no memory from other answers.
     pub(crate) events: Budget,
     pub(crate) audit: Audit,
+    pub(crate) tap: Tap,
     /// Where requests for settings go, if the node's program takes them.
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::Question>>>,
     /// The node's default for reads.
@@ -154,6 +156,7 @@ impl Client {
             worker: Arc::default(),
             events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
+            tap: options.tap.clone(),
             settings: Arc::default(),
             consistency: options.consistency,
             logins: Arc::new(Logins::new(options.password.as_deref(), options.is_unlocked)),
@@ -175,7 +178,11 @@ impl Client {
             caller => caller,
         };
         Through(match caller {
-            Caller::Free(AclVersion::IMPLIED) if !shared.audit.is_on() => Arc::clone(shared),
+            Caller::Free(AclVersion::IMPLIED)
+                if !shared.audit.is_on() && !shared.tap.is_active() =>
+            {
+                Arc::clone(shared)
+            }
             caller => Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }),
         })
     }
@@ -379,6 +386,12 @@ impl Client {
         let needs_cluster = matches!(self.caller, Caller::Known(..))
             && (call.spec.is_write() || !self.is_stale(call.consistency));
         let acl_version = self.confirm(needs_cluster, check).await?;
+        if self.tap.is_active() {
+            let user = self.caller.name();
+            let addr = self.peer.addr.as_str();
+            let origin = Origin { addr, user: &user, library: "HTTP", ..Origin::default() };
+            self.tap.report(Observed::Command(origin, call.as_call()));
+        }
         let record = || Record::of_write(call.spec, call.db, call.args.as_args()).by(self.actor());
         let record = if call.spec.is_write() {
             self.audit.begin_write(record)
@@ -407,6 +420,23 @@ impl Client {
     /// The node's own status, for whoever looks after it.
     pub(crate) async fn health(&self) -> Result<Status, Error> {
         self.handle.status().await
+    }
+
+    /// Checks the permission to watch the requests of all clients.
+    pub(crate) fn may_watch_traffic(&self) -> Result<(), Problem> {
+        self.check(rights::check_traffic).map(drop)
+    }
+
+    /// Like [`Self::health`], but first waits until the node has applied all committed changes.
+    pub(crate) async fn current_status(&self) -> Result<Status, Error> {
+        self.handle.catch_up().await?;
+        self.health().await
+    }
+
+    /// Reads the list of caches for the node itself, regardless of the caller's permissions.
+    pub(crate) async fn own_cache_list(&self) -> Result<Reply, Problem> {
+        let call = command(["CACHE.LIST"])?;
+        Ok(self.handle.call(call).await?)
     }
 
     /// The node's figures, for the node itself.

@@ -40,6 +40,7 @@ const FILES: &[(&str, &str)] = files![
     "cluster/growth.js",
     "cluster/members.js",
     "cluster/picture.js",
+    "cluster/plan.js",
     "cluster/shards.js",
     "cluster/summary.js",
     "console.css",

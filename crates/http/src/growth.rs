@@ -8,15 +8,18 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::{get, post};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_api::growth::Order;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::placement::{LayoutStatus, MachineLoad, Move};
+use quorate_api::shards::Ownership;
 use quorate_api::{AdminReply, AdminRequest, Caution};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Through};
 use crate::error::Problem;
+use crate::prefix::{self, JsonPrefix};
 use crate::query::Parameters;
 use crate::{answer, json, query};
 
@@ -31,8 +34,9 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/cluster/shards/adopt", post(adopt))
 }
 
-const GROW: &str = r#"{"shards":8,"force":false}, where force is optional"#;
-const SPLIT: &str = r#"{"slots":"100-199,5000"}"#;
+const GROW: &str =
+    r#"{"shards":8,"prefixes":[{"prefix":"a:"}],"force":false}, where only shards is required"#;
+const SPLIT: &str = r#"{"slots":"100-199,5000"} or {"prefixes":[{"database":3}],"force":false}"#;
 
 /// What is under way, as JSON.
 pub(crate) fn view(layout: &LayoutStatus) -> Value {
@@ -55,7 +59,7 @@ pub(crate) fn view(layout: &LayoutStatus) -> Value {
             "disk_bytes": it.disk_bytes, "arriving_bytes": it.arriving_bytes,
         })
     };
-    json!({
+    let mut view = json!({
         "version": layout.version,
         "slots": Vec::from_iter(layout.map.iter().map(|(_, slots)| slots.to_string())),
         "wanted_shards": layout.wanted_shards.max(layout.map.count()),
@@ -66,7 +70,42 @@ pub(crate) fn view(layout: &LayoutStatus) -> Value {
         "leaving": layout.leaving,
         "move_obstacle": layout.obstacle,
         "machines": Vec::from_iter(layout.loads.iter().map(machine)),
-    })
+    });
+    if let Some(fields) = view.as_object_mut() {
+        fields.extend(namespaces(layout).into_iter().map(|(name, value)| (name.to_owned(), value)));
+    }
+    if let Some(plan) = layout.split.as_ref().filter(|plan| !plan.prefixes.is_empty())
+        && let Some(Value::Object(fields)) = view.get_mut("split")
+    {
+        fields.insert("prefixes".to_owned(), json!(prefix::to_json(&plan.prefixes)));
+        fields.insert("namespace_label".to_owned(), plan.describe_keys().into());
+    }
+    view
+}
+
+/// Returns the fields that are present only while the cluster has or creates namespaces.
+fn namespaces(
+    LayoutStatus { map, wanted_prefixes, .. }: &LayoutStatus,
+) -> Vec<(&'static str, Value)> {
+    let table = map.namespaces();
+    if table.is_slots_only() && wanted_prefixes.is_empty() {
+        return Vec::new();
+    }
+    let describe = |&Ownership { namespace, .. }: &Ownership| {
+        json!({
+            "namespace": namespace.number(),
+            "prefixes": prefix::to_json(&table.prefixes_of(namespace)),
+            "whole": !table.is_spread(namespace),
+            "shards": Vec::from_iter(map.shards_in(namespace, 0).map(|shard| shard.0)),
+            "text": table.describe(namespace),
+        })
+    };
+    let firsts = map.owners().iter().filter(|owner| owner.namespace.first_shard() == owner.shard);
+    vec![
+        ("namespaces", firsts.map(describe).collect()),
+        ("encoded_namespaces", BASE64_STANDARD.encode(map.encode_namespaces()).into()),
+        ("wanted_prefixes", json!(prefix::to_json(wanted_prefixes))),
+    ]
 }
 
 fn moves(all: &[Move]) -> Vec<Value> {
@@ -100,6 +139,7 @@ async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
 #[serde(deny_unknown_fields)]
 struct Grow {
     shards: u16,
+    prefixes: Option<Vec<JsonPrefix>>,
     #[serde(default)]
     force: bool,
 }
@@ -107,9 +147,15 @@ struct Grow {
 async fn grow(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
-    let Grow { shards, force } = json::read(&client, body, json::ADMIN_BYTES_MAX, GROW).await?;
+    let Grow { shards, prefixes, force } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, GROW).await?;
     if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
         return Err(Problem::bad(format!("A cluster can have 1 to {SHARDS_MAX} shards.")));
+    }
+    if let Some(prefixes) = prefixes {
+        let prefixes = prefix::from_json(&prefixes)?;
+        let order = Order::Namespace { prefixes, shards, is_forced: force, is_dry_run: dry_run };
+        return give(&client, order).await;
     }
     if dry_run {
         return give(&client, Order::CheckGrow { shards, is_forced: force }).await;
@@ -120,13 +166,25 @@ async fn grow(Through(client): Through, request: Request) -> Result<Response, Pr
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Split {
-    slots: String,
+    slots: Option<String>,
+    prefixes: Option<Vec<JsonPrefix>>,
+    force: Option<bool>,
 }
 
 async fn split(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
-    let Split { slots } = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
+    let body: Split = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
+    let slots = match body {
+        Split { slots: Some(slots), prefixes: None, force: None } => slots,
+        Split { slots: None, prefixes: Some(prefixes), force } => {
+            let prefixes = prefix::from_json(&prefixes)?;
+            let is_forced = force.unwrap_or_default();
+            let order = Order::Namespace { prefixes, shards: 1, is_forced, is_dry_run: dry_run };
+            return give(&client, order).await;
+        }
+        _ => return Err(Problem::bad(format!("The body must have the form {SPLIT}."))),
+    };
     let slots =
         slots.parse().map_err(|why| Problem::bad(format!("\"slots\" is invalid: {why}.")))?;
     give(&client, if dry_run { Order::CheckSplit(slots) } else { Order::Split(slots) }).await

@@ -1,5 +1,6 @@
 //! Serves the `/livez` and `/readyz` health checks for process supervisors and load balancers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -7,9 +8,10 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
-use quorate_api::limits::VOTERS_MAX;
+use quorate_api::limits::{DATABASES, VOTERS_MAX};
+use quorate_api::namespace::{Namespaces, SLOTS_ONLY};
 use quorate_api::placement::Wanted;
-use quorate_api::shards::{ShardStatus, Slots};
+use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::slot::slot;
 use quorate_api::status::{Role, Wish};
 use quorate_api::{Consistency, Error, Status};
@@ -97,20 +99,31 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 /// a node does not know by itself how many writes it has missed.
 async fn current(client: &Client, status: &Status) -> Check {
     let (lost, led): (Vec<_>, Vec<_>) = status.shards.iter().partition(|it| is_lost(status, it));
-    let read = match (lost.is_empty(), led.is_empty()) {
-        (true, true) => vec![b"GET".to_vec(), Vec::new()],
-        // It goes to every shard.
-        (true, false) | (false, true) => vec![b"DBSIZE".to_vec()],
-        (false, false) => {
-            [b"EXISTS".to_vec()].into_iter().chain(led.iter().map(|it| key_in(&it.slots))).collect()
+    let namespaces = status.layout.as_ref().map_or(&SLOTS_ONLY, |it| &**it.map.namespaces());
+    // Each database needs its own read. DBSIZE goes to every shard with keys in the database.
+    let mut reads = BTreeMap::new();
+    if status.shards.is_empty() {
+        reads.insert(0, vec![b"GET".to_vec(), Vec::new()]);
+    } else if led.is_empty() {
+        reads.insert(0, vec![b"DBSIZE".to_vec()]);
+    }
+    for shard in &led {
+        let db = database_of(shard, namespaces);
+        if lost.is_empty() {
+            reads.insert(db, vec![b"DBSIZE".to_vec()]);
+        } else if let Some(key) = key_in(shard, db, namespaces) {
+            reads.entry(db).or_insert_with(|| vec![b"EXISTS".to_vec()]).push(key);
         }
-    };
-    let (ok, detail) = match client.read(read, Consistency::Linearizable).await {
-        Ok(_) if lost.is_empty() || led.is_empty() => (true, "reads see every write".to_owned()),
-        Ok(_) => (true, "reads see every write, in the shards that have a leader".to_owned()),
-        Err(problem) => (false, format!("a linearizable read failed: {}", problem.detail())),
-    };
-    Check { name: "current", ok, detail }
+    }
+    for (db, read) in reads {
+        if let Err(problem) = client.read_in(db, read, Consistency::Linearizable).await {
+            let detail = format!("a linearizable read failed: {}", problem.detail());
+            return Check { name: "current", ok: false, detail };
+        }
+    }
+    let is_complete = lost.is_empty() || led.is_empty();
+    let limit = if is_complete { "" } else { ", in the shards that have a leader" };
+    Check { name: "current", ok: true, detail: format!("reads see every write{limit}") }
 }
 
 /// True if `shard` has no leader, and this node can't help that. It fails through every node. If
@@ -125,10 +138,30 @@ fn is_lost(root: &Status, shard: &ShardStatus) -> bool {
     shard.known.leader == 0 && shard.member.as_ref().is_none_or(|it| lacks_majority && !it.loading)
 }
 
-/// A key in one of `slots`. Every slot has keys of two bytes.
-fn key_in(slots: &Slots) -> Vec<u8> {
-    let mut keys = (0..=u16::MAX).map(u16::to_be_bytes);
-    keys.find(|key| slots.contains(slot(key))).map(Vec::from).unwrap_or_default()
+/// Returns the first database in which `shard` can have keys.
+fn database_of(shard: &ShardStatus, namespaces: &Namespaces) -> u8 {
+    match shard.prefixes.first() {
+        Some(prefix) => prefix.db(),
+        None if shard.shard == ShardId::FIRST => {
+            (0..DATABASES).find(|db| namespaces.of_key(*db, b"") == shard.namespace).unwrap_or(0)
+        }
+        None => 0,
+    }
+}
+
+/// Returns a key of `shard` in its first database `db`. Two bytes after a prefix reach every slot,
+/// unless the prefix contains a hash tag.
+fn key_in(shard: &ShardStatus, db: u8, namespaces: &Namespaces) -> Option<Vec<u8>> {
+    let mut key = shard.prefixes.first().map(|prefix| prefix.bytes().to_vec()).unwrap_or_default();
+    let length = key.len();
+    for suffix in 0..=u16::MAX {
+        key.truncate(length);
+        key.extend(suffix.to_be_bytes());
+        if shard.slots.contains(slot(&key)) && namespaces.of_key(db, &key) == shard.namespace {
+            return Some(key);
+        }
+    }
+    None
 }
 
 /// Whether this node is ready in all shards that count on its vote. It names the first in which it

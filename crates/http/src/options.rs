@@ -8,6 +8,7 @@ use quorate_api::Consistency;
 use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
 use quorate_api::limits;
+use quorate_api::traffic::Tap;
 use quorate_env::net::Certificate;
 use quorate_env::{Clock, Env};
 use tokio::sync::{mpsc, watch};
@@ -37,6 +38,8 @@ pub struct Options {
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
+    /// The node's observers of traffic.
+    pub tap: Tap,
     /// The certificates, for the metrics and as further names of this node.
     pub certificates: Option<Certificates>,
     /// Becomes true when connections must end after their current request.
@@ -82,6 +85,7 @@ impl Options {
             hosts: Vec::new(),
             consistency: Consistency::Linearizable,
             audit: Audit::default(),
+            tap: Tap::default(),
             certificates: None,
             shutdown: None,
             pipes: None,

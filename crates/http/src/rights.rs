@@ -32,6 +32,10 @@ pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
         CommandId::KvDelete => check_as(known, CommandId::Del, &[args.at(1)]),
         CommandId::KvDescribe => check_as(known, CommandId::Type, &[args.at(1)]),
         CommandId::KvList => check_as(known, CommandId::Scan, &[b"0"]),
+        CommandId::CacheList => check_as(known, CommandId::Config, &[b"GET", b"caches"]),
+        CommandId::CacheAdd | CommandId::CacheRemove => {
+            check_as(known, CommandId::Config, &[b"SET", b"caches", b""])
+        }
         CommandId::Revisions => {
             check_as(known, CommandId::Watch, &args.iter_from(1).collect::<Vec<_>>())
         }
@@ -111,6 +115,13 @@ fn check_all(known: &Known) -> Verdict {
     let detail = "The Raft log contains the data of all users, so reading it requires all \
                   permissions (~* &* +@all).";
     demand(known.user.is_unrestricted(), "read-log", "all rights", detail)
+}
+
+/// Checks a watch of the traffic. MONITOR also shows keys only to users who may read all keys.
+pub(crate) fn check_traffic(known: &Known) -> Verdict {
+    check_as(known, CommandId::Monitor, &[])?;
+    let detail = "A plan names the keys of all users, so it requires the ACL rules +monitor %R~*.";
+    demand(known.user.reads_all_keys(), "shard-plan", "monitor on all keys", detail)
 }
 
 /// Checks a request for a backup.

@@ -29,7 +29,7 @@ use crate::options::Options;
 use crate::peer::Peer;
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
-    metrics, settings, v1, versioned,
+    metrics, plan, settings, v1, versioned,
 };
 
 /// Denials that wait to be noted.
@@ -195,7 +195,10 @@ impl Server {
                 let is_limited = !health::is_asked(head.uri.path());
                 head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
                 let path = head.uri.path();
-                if path == commands::PATH || path.starts_with(versioned::PREFIX) {
+                if path == commands::PATH
+                    || path == plan::PATH
+                    || path.starts_with(versioned::PREFIX)
+                {
                     head.extensions.insert(Arc::clone(peer));
                 } else if path.starts_with(relay::PREFIX) {
                     head.extensions.insert(Arc::clone(peer));
@@ -247,6 +250,7 @@ fn routes() -> Router<Arc<Client>> {
         .merge(versioned::routes())
         .merge(backup::routes())
         .merge(cluster::routes())
+        .merge(plan::routes())
         .merge(settings::routes())
         .merge(events::routes())
         .merge(history::routes())

@@ -37,6 +37,8 @@ pub(crate) struct Shard<'a> {
     shard: u16,
     /// The first and the last slot of each range.
     slots: Vec<[u16; 2]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace_label: Option<String>,
     leader: Option<&'a str>,
     members: Vec<Member<'a>>,
     /// The machines that should vote, unless those of the root do.
@@ -86,6 +88,7 @@ impl<'a> Shard<'a> {
         Self {
             shard: shard.0,
             slots: ranges(slots),
+            namespace_label: root.namespace_label(of),
             leader: status::leader(known).map(|leader| leader.id.as_str()),
             members: known.members.iter().map(row).collect(),
             placement: root.layout.as_ref().and_then(|layout| layout.voters_of(*shard)),

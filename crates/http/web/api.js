@@ -66,6 +66,7 @@ import { percentEncoded } from "./bytes.js";
  * @typedef {object} Shard As one node sees it.
  * @property {number} shard
  * @property {number[][]} slots
+ * @property {string} [namespace_label] Present if the cluster has namespaces.
  * @property {string | null} leader
  * @property {{id: string, voter: boolean, alive: boolean, lag: number | null}[]} members
  * @property {string[] | null} placement The machines that should vote, unless those of the root do.
@@ -81,7 +82,7 @@ import { percentEncoded } from "./bytes.js";
  * @property {number} keys
  * @property {number} data_bytes
  *
- * @typedef {{parent: number, child: number, slots: string, machines: string[]}} Split
+ * @typedef {{parent: number, child: number, slots: string, namespace_label?: string, machines: string[]}} Split
  * @typedef {{step: string, text: string, learners: {id: string, lacks_bytes: number | null}[]}} Progress
  * @typedef {{shard: number, from: string | null, to: string | null, text: string, begun: boolean}} Move
  *

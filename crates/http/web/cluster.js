@@ -6,6 +6,7 @@ import { Events } from "./cluster/events.js";
 import { Growth } from "./cluster/growth.js";
 import { Members } from "./cluster/members.js";
 import { Picture } from "./cluster/picture.js";
+import { Plan } from "./cluster/plan.js";
 import { Summary } from "./cluster/summary.js";
 import { Everyone, paced } from "./everyone.js";
 import { counted } from "./format.js";
@@ -59,6 +60,7 @@ function Cards({ onChange, ...membership }) {
         <${Advice} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />
+      <${Plan} />
       <${Events} />`;
   };
   return html`<${Everyone} node=${node} load=${loadHistory} every=${paced(node, 1000)}>${show}<//>`;

@@ -234,7 +234,7 @@ impl Blocks {
     }
 
     fn send(&self, route: &Route, block: Block) -> Outcome<()> {
-        self.writers.get(route.shard).and_then(|it| it.send(block).ok()).ok_or(Halt::Elsewhere)
+        self.writers.get(route.chain).and_then(|it| it.send(block).ok()).ok_or(Halt::Elsewhere)
     }
 }
 
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn a_route_that_is_ahead_gets_only_the_commands_that_it_lacks_and_the_root_comes_last() {
         // b is in shard 1, and a in shard 2.
-        let blocks = made_for(Routes::of_shards("0-8191 8192-16383").unwrap(), |blocks| {
+        let blocks = made_for(Routes::of_info("0-8191 8192-16383", "").unwrap(), |blocks| {
             blocks.replayed = [(1, 2), (3, 3)].into();
             for offset in 1..=3 {
                 for (db, key) in [(0, "a"), (0, "b"), (1, "a")] {

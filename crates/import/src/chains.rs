@@ -93,7 +93,7 @@ impl Chains {
     }
 
     pub(crate) fn at(&mut self, route: &Route) -> &mut Chain {
-        self.0.get_mut(route.shard).expect("each group has a chain")
+        self.0.get_mut(route.chain).expect("each group has a chain")
     }
 
     /// Adds to the root's record what only the shards may know about the `source`: which snapshot
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn the_root_learns_from_a_shard_that_is_ahead_only_what_it_must_not_do_again() {
-        let routes = Routes::of_shards("0-16383").unwrap();
+        let routes = Routes::of_info("0-16383", "").unwrap();
         let (commands, snapshot) = (Position::Commands { offset: 9, db: 1 }, |items| {
             Position::Snapshot { base: 9, items }
         });

@@ -131,7 +131,8 @@ fn keys(
     let identity = source.identity() + &selection.identity();
     refuse(options, survey, obstacles::in_cluster(options, target, &status, &identity)?)?;
     let (mapping, merges) = (selection.mapping.clone(), selection.merges);
-    let fresh = Record { run, source: identity, mapping, merges, ..Record::default() };
+    let layout = routes.layout();
+    let fresh = Record { run, source: identity, mapping, merges, layout, ..Record::default() };
     let mut chains = None;
     if resumed.is_some() {
         let root = take_over((options, board), target, (run, &status), &*source)?;
@@ -190,6 +191,7 @@ fn take_over(
     let root = Chain::take_over(target, routes.root(), run, |_| ())?;
     *locked(&board.run) = Some(run);
     *locked(&board.spool) = Some(spool_of(options, run));
+    routes.check_layout(&root.record)?;
     let is_server = matches!(options.source, Place::Server(_));
     if routes.has_shards() && is_server && status.holds_expiry && !source.holds_expiry() {
         let why = "the cluster became sharded during the import, and can no longer replay this \
@@ -286,6 +288,7 @@ fn begin(
 /// Ends an import that is complete.
 fn finish(target: &mut Target, mut chains: Chains) -> Outcome<()> {
     let routes = target.routes();
+    target.retry(super::target::routes)?.check_layout(&chains.at(routes.root()).record)?;
     if routes.has_shards() {
         chains.at(routes.root()).record.spoiled = Some(ONLY_ITS_END.to_owned());
         chains.step(target, routes.root(), &[])?;

@@ -82,6 +82,8 @@ pub(crate) struct Record {
     pub(crate) mapping: Mapping,
     /// The cluster had keys of its own there.
     pub(crate) merges: bool,
+    /// The number of shards when the import began, if the cluster had namespaces; otherwise 0.
+    pub(crate) layout: u64,
     /// Why it can't go on.
     pub(crate) spoiled: Option<String>,
     /// By the names of the shards: [`super::board::Shard::id`], and the position.
@@ -98,7 +100,7 @@ impl Record {
             let (stage, first, second) = position.parts();
             json!([name, id, stage, first, second])
         });
-        let Self { run, source, mapping, merges, spoiled, .. } = self;
+        let Self { run, source, mapping, merges, layout, spoiled, .. } = self;
         let shards: Vec<_> = shards.collect();
         let record = json!({
             "run": run,
@@ -106,6 +108,7 @@ impl Record {
             // Version 0.3.0 knows no mapping: without this, its --restart would flush all keys.
             "merges": *merges || !mapping.is_whole(),
             "mapping": { "of": mapping.encode(), "merges": merges },
+            "layout": layout,
             "spoiled": spoiled,
             "shards": shards,
         });
@@ -130,6 +133,7 @@ impl Record {
             source: record.get("source")?.as_str()?.to_owned(),
             mapping,
             merges: merges.as_bool()?,
+            layout: record.get("layout").map_or(Some(0), Value::as_u64)?,
             spoiled: record.get("spoiled")?.as_str().map(str::to_owned),
             shards: record.get("shards")?.as_array()?.iter().map(shard).collect::<Option<_>>()?,
         })
@@ -154,8 +158,15 @@ mod tests {
         let (source, spoiled) = ("a \"file\"".to_owned(), Some("why".to_owned()));
         let (databases, matches) = ([(20, 3)].into(), vec!["a*".to_owned()]);
         let mapping = Mapping { databases, matches, prefix: "p:".to_owned() };
-        let record =
-            Record { run: 9, source, mapping, merges: false, spoiled, shards: shards.into() };
+        let record = Record {
+            run: 9,
+            source,
+            mapping,
+            merges: false,
+            layout: 3,
+            spoiled,
+            shards: shards.into(),
+        };
         assert_eq!(Record::decode(record.encode().as_bytes()).as_ref(), Some(&record));
         assert!(record.encode().contains(r#""merges":true"#));
         let released = br#"{"run":9,"source":"","merges":true,"spoiled":null,"shards":[]}"#;

@@ -58,7 +58,9 @@ impl<'a> Replica<'a> {
         let servers = Servers::discover(server)?;
         // Only Redis Cluster keeps the keys of each command in one slot. A prefix changes slots.
         let keeps_slots = servers.is_cluster && options.selection.mapping.prefix.is_empty();
-        let copies_again = is_shared || (routes.has_shards() && !keeps_slots);
+        // Even the keys of one slot can belong to different namespaces.
+        let keeps_routes = keeps_slots && !routes.has_namespaces();
+        let copies_again = is_shared || (routes.has_shards() && !keeps_routes);
         let shards: Vec<_> = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
         let spool = |at: usize| Spool::open(spool_dir.join(at.to_string())).map(Arc::new);
         Ok(Self {

@@ -2,38 +2,31 @@
 //!
 //! A route covers the keys that one transaction may contain. An unsharded cluster has a single
 //! route for everything. In a sharded cluster, that route leads to the root group and carries only
-//! functions. Each slot range has its own route. Databases 1 to 15 share another route, because a
-//! transaction cannot use them together with database 0.
+//! functions. A whole namespace has one route, and a spread namespace has one for each slot range.
+//! Databases 1 to 15 of a spread default namespace share another route, because a transaction
+//! cannot use them together with database 0.
+
+mod markers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Range, RangeInclusive};
-use std::sync::LazyLock;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use quorate_api::limits::DATABASES;
-use quorate_api::scope::{Need, Scope};
-use quorate_api::slot::{SLOTS, slot};
+use quorate_api::namespace::{NamespaceId, Namespaces};
+use quorate_api::scope::{FullScope, Need, Scope};
+use quorate_api::shards::{Ownership, ShardId, ShardMap};
 use quorate_api::{Args, OwnedArgs, Reply, command};
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::put_command;
 
+use self::markers::Marker;
 use super::commands::{self, is};
 use super::record::{Position, Record};
 use super::translation::{self, LISTS_OF_KEYS};
 
 /// The beginning of the names that an import uses for itself.
 pub(crate) const OWN_PREFIX: &str = "quorate-import:";
-
-/// For each slot, the lowest number that is in it.
-static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
-    let mut lowest = BTreeMap::new();
-    for number in 0_u32.. {
-        lowest.entry(slot(number.to_string().as_bytes())).or_insert(number);
-        if lowest.len() == usize::from(SLOTS) {
-            break;
-        }
-    }
-    lowest.into_values().collect()
-});
 
 /// Two hash tags, of the first slot and of the last.
 pub(crate) const OUTER_TAGS: [&str; 2] = ["{3560}", "{39296}"];
@@ -45,24 +38,35 @@ pub(crate) struct Route {
     pub(crate) at: usize,
     /// Its shard; 0 for the root, or the only group.
     pub(crate) shard: usize,
-    pub(crate) databases: Range<u64>,
-    /// With shards: a hash tag that puts a key on this route.
-    pub(crate) tag: String,
-    /// One for its last slot. With both, a block is refused once a split has divided the route.
-    last_tag: String,
-    /// `None` unless it is for a part of database 0.
+    /// The position of its group's chain. A shard that can have no keys has no route and no chain.
+    pub(crate) chain: usize,
+    /// The databases in which the route can have keys.
+    pub(crate) databases: Vec<u64>,
+    /// With shards: the import's own keys in each of those databases.
+    markers: BTreeMap<u64, Marker>,
+    namespace: NamespaceId,
+    /// `None` unless the route's keys are spread.
     slots: Option<RangeInclusive<u16>>,
 }
 
 impl Route {
     /// Ends a transaction. A shard is named by a key, because the others may have none.
     pub(crate) fn put_exec(&self, out: &mut Vec<u8>) {
-        if self.shard != 0 {
-            put_command(out, &["SELECT", &self.databases.start.to_string()]);
-            let [first, last] = [&self.tag, &self.last_tag].map(|it| format!("{OWN_PREFIX}{it}"));
-            put_command(out, &["EXISTS", &first, &last]);
+        if let Some((db, marker)) = self.markers.first_key_value() {
+            put_command(out, &["SELECT", &db.to_string()]);
+            let [first, last] = marker.keys();
+            put_command(out, &[b"EXISTS".as_slice(), &first, &last]);
         }
         put_command(out, &["EXEC"]);
+    }
+
+    /// Returns the name of the temporary key of the import `run` in the database `db`.
+    pub(crate) fn temporary_name(&self, run: u64, db: u64) -> Vec<u8> {
+        let label = format!("{run:016x}");
+        match self.markers.get(&db) {
+            Some(marker) => marker.labeled_key(&label),
+            None => format!("{OWN_PREFIX}{label}").into_bytes(),
+        }
     }
 
     /// How many commands [`Route::put_exec`] adds before EXEC.
@@ -75,7 +79,7 @@ impl Route {
         match &self.slots {
             _ if self.shard == 0 => name.to_owned(),
             Some(slots) => format!("{name} to {}-{}", slots.start(), slots.end()),
-            None => format!("{name} to {}", self.tag),
+            None => format!("{name} to {{databases}}"),
         }
     }
 
@@ -102,43 +106,96 @@ pub(crate) type Routed<'a> = (&'a Route, u64, Option<OwnedArgs>);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Routes {
     root: Route,
-    /// Those for slots, by their shards, and then the one for the other databases.
+    /// The routes of each shard, and then any route for databases 1 to 15 of the default namespace.
     others: Vec<Route>,
+    namespaces: Arc<Namespaces>,
+    shard_count: u16,
 }
 
 impl Default for Routes {
     fn default() -> Self {
-        let root = Route { databases: 0..DATABASES.into(), ..Route::default() };
-        Self { root, others: Vec::new() }
+        let root = Route { databases: (0..u64::from(DATABASES)).collect(), ..Route::default() };
+        Self { root, others: Vec::new(), namespaces: Arc::default(), shard_count: 0 }
     }
 }
 
 impl Routes {
-    /// Of the field `shard_slots` of INFO. `None` unless it has all slots.
-    pub(crate) fn of_shards(field: &str) -> Option<Self> {
-        let (mut others, mut count) = (Vec::new(), 0);
-        let tag_of = |slot: u16| TAGS.get(usize::from(slot)).map(|number| format!("{{{number}}}"));
-        for (shard, ranges) in (1..).zip(field.split(' ')) {
-            for range in ranges.split(',') {
-                let (first, last) = range.split_once('-')?;
-                let slots = first.parse().ok()?..=last.parse::<u16>().ok()?;
-                let (tag, last_tag) = (tag_of(*slots.start())?, tag_of(*slots.end())?);
-                count += slots.len();
-                let (at, slots) = (others.len() + 1, Some(slots));
-                others.push(Route { at, shard, databases: 0..1, tag, last_tag, slots });
+    /// Parses the fields `shard_slots` and `shard_namespaces` of INFO. Returns `None` unless every
+    /// key has a shard.
+    pub(crate) fn of_info(slots: &str, namespaces: &str) -> Option<Self> {
+        let slots = slots.split(' ').map(|shard| shard.parse().ok()).collect::<Option<_>>()?;
+        let byte = |at: usize| u8::from_str_radix(namespaces.get(at..at + 2)?, 16).ok();
+        let encoded = (0..namespaces.len()).step_by(2).map(byte).collect::<Option<Vec<_>>>()?;
+        Some(Self::of_map(&ShardMap::with_namespaces(slots, &encoded)?))
+    }
+
+    fn of_map(map: &ShardMap) -> Self {
+        let mut routes = Self {
+            root: Route::default(),
+            others: Vec::new(),
+            namespaces: Arc::clone(map.namespaces()),
+            shard_count: map.count(),
+        };
+        for owner in map.owners() {
+            if map.namespaces().is_spread(owner.namespace) {
+                for slots in owner.slots.ranges() {
+                    routes.add(owner, Some(slots.clone()));
+                }
+            } else {
+                routes.add(owner, None);
             }
         }
-        let (at, databases, tag) =
-            (others.len() + 1, 1..DATABASES.into(), "{databases}".to_owned());
-        others.push(Route {
-            at,
-            shard: 1,
-            databases,
-            last_tag: String::clone(&tag),
-            tag,
-            slots: None,
-        });
-        (count == usize::from(SLOTS)).then(|| Self { root: Route::default(), others })
+        if let Some(first) = map.owner(ShardId::FIRST)
+            && map.namespaces().is_spread(NamespaceId::DEFAULT)
+        {
+            routes.add(first, None);
+        }
+        routes
+    }
+
+    /// Adds the route for `slots` of `owner`, or for the shard's keys that are not spread. Adds
+    /// nothing if no such key can exist.
+    fn add(&mut self, owner: &Ownership, slots: Option<RangeInclusive<u16>>) {
+        let namespace = owner.namespace;
+        let mut markers = BTreeMap::new();
+        for db in 0..DATABASES {
+            let scope = self.namespaces.scope_in(namespace, db, || 0).scope;
+            if matches!(scope, Scope::Slots { .. }) == slots.is_some()
+                && let Some(marker) =
+                    Marker::find(&self.namespaces, (namespace, db), slots.as_ref())
+            {
+                markers.insert(u64::from(db), marker);
+            }
+        }
+        if markers.is_empty() {
+            return;
+        }
+        let shard = usize::from(owner.shard.0);
+        let earlier = self.others.iter().find(|route| route.shard == shard);
+        let chain = earlier.map_or_else(|| self.shards().count() + 1, |route| route.chain);
+        let at = self.others.len() + 1;
+        let databases = markers.keys().copied().collect();
+        self.others.push(Route { at, shard, chain, databases, markers, namespace, slots });
+    }
+
+    pub(crate) fn has_namespaces(&self) -> bool {
+        !self.namespaces.is_slots_only()
+    }
+
+    /// Returns the value for [`Record::layout`].
+    pub(crate) fn layout(&self) -> u64 {
+        if self.has_namespaces() { self.shard_count.into() } else { 0 }
+    }
+
+    /// Fails if a cluster with namespaces has split since the import of `record` began. Marker keys
+    /// cannot detect such a split, so a flush may have missed the new shard.
+    pub(crate) fn check_layout(&self, record: &Record) -> Outcome<()> {
+        if self.layout() == record.layout {
+            return Ok(());
+        }
+        let why = "a namespace was created or split during the import, so the new shard may have \
+                   missed commands";
+        Err(Halt::Spoiled(why.to_owned()))
     }
 
     pub(crate) fn has_shards(&self) -> bool {
@@ -154,7 +211,7 @@ impl Routes {
         std::iter::once(&self.root).chain(&self.others)
     }
 
-    /// The first route to each shard, in the order of the shards.
+    /// The first route to each shard, in the order of their chains.
     pub(crate) fn shards(&self) -> impl Iterator<Item = &Route> {
         self.others.iter().filter(|route| self.is_first(route))
     }
@@ -164,14 +221,14 @@ impl Routes {
         self.all().take(route.at).all(|earlier| earlier.shard != route.shard)
     }
 
-    /// The same among the routes for database 0, or true.
-    fn is_first_of_database(&self, route: &Route) -> bool {
-        route.slots.is_none() || self.is_first(route)
+    /// True if no earlier route for the database `db` leads to the same group.
+    fn is_first_of_database(&self, route: &Route, db: u64) -> bool {
+        self.of_database(db).all(|other| other.at >= route.at || other.shard != route.shard)
     }
 
     /// True if some shard has several ranges of slots.
     pub(crate) fn has_scattered_shard(&self) -> bool {
-        !self.others.iter().all(|route| self.is_first_of_database(route))
+        self.others.iter().any(|route| route.slots.is_some() && !self.is_first(route))
     }
 
     pub(crate) fn of_database(&self, db: u64) -> impl Iterator<Item = &Route> {
@@ -182,13 +239,15 @@ impl Routes {
         if !self.has_shards() {
             return &self.root;
         }
-        self.of_scope(Scope::of_key(db.min(1).try_into().unwrap_or(1), key))
+        self.of_scope(self.namespaces.scope_of_key(db.try_into().unwrap_or(u8::MAX), key))
     }
 
-    fn of_scope(&self, scope: Scope) -> &Route {
-        let found = self.others.iter().find(|route| match (scope, &route.slots) {
+    fn of_scope(&self, FullScope { scope, namespace, .. }: FullScope) -> &Route {
+        let mut routes = self.others.iter().filter(|route| route.namespace == namespace);
+        let found = routes.find(|route| match (scope, &route.slots) {
             (Scope::Slots { first, .. }, Some(slots)) => slots.contains(&first),
-            (scope, slots) => scope == Scope::Databases && slots.is_none(),
+            (Scope::Databases | Scope::Whole, None) => true,
+            _ => false,
         });
         found.unwrap_or(&self.root)
     }
@@ -196,14 +255,14 @@ impl Routes {
     /// With shards: what each route gets of a command in the cluster's `db`.
     ///
     /// # Errors
-    /// It needs keys of different slots together.
+    /// It needs keys of different slots or namespaces together.
     pub(crate) fn divide(&self, db: u64, args: Args<'_>) -> Outcome<Vec<Routed<'_>>> {
         let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
         // A second flush of one shard would remove what its first route has got since. The later
         // routes only store their positions.
         let flush = |db| {
             self.of_database(db).map(move |route| {
-                let name = if self.is_first_of_database(route) { "FLUSHDB" } else { "PING" };
+                let name = if self.is_first_of_database(route, db) { "FLUSHDB" } else { "PING" };
                 (route, db, Some(OwnedArgs::new([name])))
             })
         };
@@ -216,7 +275,7 @@ impl Routes {
             Some(spec) if !is_any(&["FUNCTION"]) => spec,
             _ => return Ok(vec![(&self.root, db, None)]),
         };
-        let why = match Need::of(db.try_into().unwrap_or(u8::MAX), spec, args) {
+        let why = match self.namespaces.need(db.try_into().unwrap_or(u8::MAX), spec, args) {
             Ok(Need::One(scope)) => return Ok(vec![(self.of_scope(scope), db, None)]),
             Ok(Need::SeveralSlots) if is_any(&LISTS_OF_KEYS) => {
                 let of_key = |at| (at, self.of_key(db, args.at(at)).at);
@@ -227,7 +286,7 @@ impl Routes {
                 return Ok(routes.map(|route| (route, db, part(route.at))).collect());
             }
             Err(Reply::Error(error)) => error.spelled().into_owned(),
-            _ => "the command accesses keys in several slots".to_owned(),
+            _ => "the command accesses keys in several slots or namespaces".to_owned(),
         };
         let what = commands::describe(db, args);
         Err(Halt::Spoiled(format!("{what} can't be replayed in a cluster with shards ({why})")))
@@ -236,11 +295,14 @@ impl Routes {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::prefix::Prefix;
+    use quorate_api::slot::{SLOTS, slot};
+
     use super::*;
 
     #[test]
     fn after_splits_a_route_has_the_position_of_the_narrowest_one_around_it() {
-        let routes = Routes::of_shards("0-99,200-8191 8192-16383 100-199").unwrap();
+        let routes = Routes::of_info("0-99,200-8191 8192-16383 100-199", "").unwrap();
         let at = |offset| (String::new(), Position::Commands { offset, db: 0 });
         let stored = [("a", 1), ("a to 0-8191", 2), ("a to 0-99", 3), ("ab to 100-199", 4)];
         let shards = stored.map(|(name, offset)| (name.to_owned(), at(offset))).into();
@@ -253,16 +315,9 @@ mod tests {
     #[test]
     fn a_command_goes_to_its_route_or_is_divided_or_refused() {
         // The slots of a, b and c are 15495, 3300 and 7365.
-        let routes = Routes::of_shards("0-4095,15495-15495 4096-15494,15496-16383").unwrap();
+        let routes = Routes::of_info("0-4095,15495-15495 4096-15494,15496-16383", "").unwrap();
         assert_eq!(Vec::from_iter(routes.shards().map(|route| route.at)), [1, 3]);
-        for route in routes.all().skip(1) {
-            assert_eq!(routes.of_key(route.databases.start, route.tag.as_bytes()).at, route.at);
-        }
-        let shown = |(route, db, other): Routed<'_>| {
-            let words = other.iter().flat_map(|it| it.as_args().iter_from(0));
-            let words = String::from_iter(words.map(|word| format!(" {}", word.escape_ascii())));
-            format!("{}/{db}{words}", route.at)
-        };
+        assert_own_keys_are_on_their_routes(&routes);
         for (db, line, expected) in [
             (0, "RENAME a {a}1", "2/0"),
             (3, "RENAME a b", "5/3"),
@@ -274,12 +329,78 @@ mod tests {
             (0, "RENAME a b", "\"RENAME\" of key \"a\" of database 0 can't be replayed"),
             (1, "MOVE a 0", "\"MOVE\" of key \"a\" of database 1 can't be replayed"),
         ] {
-            let found = match routes.divide(db, OwnedArgs::new(line.split(' ')).as_args()) {
-                Ok(parts) => Vec::from_iter(parts.into_iter().map(shown)).join(", "),
-                Err(halt) => halt.to_string(),
-            };
+            let found = divided(&routes, db, line);
             assert!(found.starts_with(expected), "{line}: {found}");
         }
-        assert!(Routes::of_shards(" ").is_none() && Routes::of_shards("0-9").is_none());
+        assert!(Routes::of_info(" ", "").is_none() && Routes::of_info("0-9", "").is_none());
+    }
+
+    #[test]
+    fn each_namespace_has_routes_and_a_flush_reaches_every_shard_of_its_database() {
+        // The prefix "q" would capture the usual marker key of the default namespace.
+        let routes = Routes::of_map(&with_namespaces(&[&[(0, "q")], &[(3, ""), (4, "")]]));
+        assert_own_keys_are_on_their_routes(&routes);
+        for (db, line, expected) in [
+            (0, "RENAME a b", "1/0"),
+            (0, "MOVE a 1", "1/0"),
+            (3, "MOVE a 4", "3/3"),
+            (0, "SWAPDB 3 4", "3/0"),
+            (0, "MSET q1 1 a 2 q2 3", "1/0 MSET a 2, 2/0 MSET q1 1 q2 3"),
+            (0, "FLUSHDB", "1/0 FLUSHDB, 2/0 FLUSHDB"),
+            (3, "FLUSHDB", "3/3 FLUSHDB"),
+        ] {
+            assert_eq!(divided(&routes, db, line), expected);
+        }
+        for line in ["RENAME a q", "MOVE a 3", "SWAPDB 0 1"] {
+            assert!(divided(&routes, 0, line).contains("can't be replayed"), "{line}");
+        }
+        assert!(routes.check_layout(&Record { layout: 3, ..Record::default() }).is_ok());
+        assert!(matches!(routes.check_layout(&Record::default()), Err(Halt::Spoiled(_))));
+    }
+
+    #[test]
+    fn marker_keys_reach_the_slots_of_a_spread_prefix_that_contains_braces() {
+        // All keys of the last prefix are in slot 15495, so shard 2 needs no route.
+        for (prefix, chains) in [("p:", 3), ("p:{", 3), ("p:{}", 3), ("p:{a}", 2)] {
+            let map = with_namespaces(&[&[(2, prefix)]]);
+            let plan = map.plan_slots(ShardId(2), "15400-15500".parse().unwrap());
+            let routes = Routes::of_map(&map.after(&plan).unwrap());
+            assert_own_keys_are_on_their_routes(&routes);
+            assert!(routes.shards().map(|route| route.chain).eq(1..=chains), "{prefix}");
+        }
+    }
+
+    fn with_namespaces(namespaces: &[&[(u8, &str)]]) -> ShardMap {
+        let first = ShardMap::even(1).owners()[0].clone();
+        let first = Ownership { namespaces: Namespaces::whole().into(), ..first };
+        let mut map = ShardMap::of_owners(vec![first]).unwrap();
+        for prefixes in namespaces {
+            let prefixes = prefixes.iter().map(|(db, text)| Prefix::new(*db, *text).unwrap());
+            map = map.after(&map.plan_namespace(&Vec::from_iter(prefixes)).unwrap()).unwrap();
+        }
+        map
+    }
+
+    #[track_caller]
+    fn assert_own_keys_are_on_their_routes(routes: &Routes) {
+        for route in routes.all() {
+            for (db, marker) in &route.markers {
+                for key in marker.keys().into_iter().chain([route.temporary_name(7, *db)]) {
+                    assert_eq!(routes.of_key(*db, &key).at, route.at, "{}", key.escape_ascii());
+                }
+            }
+        }
+    }
+
+    fn divided(routes: &Routes, db: u64, line: &str) -> String {
+        let shown = |(route, db, other): Routed<'_>| {
+            let words = other.iter().flat_map(|it| it.as_args().iter_from(0));
+            let words = String::from_iter(words.map(|word| format!(" {}", word.escape_ascii())));
+            format!("{}/{db}{words}", route.at)
+        };
+        match routes.divide(db, OwnedArgs::new(line.split(' ')).as_args()) {
+            Ok(parts) => Vec::from_iter(parts.into_iter().map(shown)).join(", "),
+            Err(halt) => halt.to_string(),
+        }
     }
 }

@@ -56,7 +56,8 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
 
 pub(crate) fn routes(connection: &mut Connection) -> Outcome<Routes> {
     let info = connection.info("cluster")?;
-    let routes = info.get("shard_slots").map_or_else(|| Some(Routes::default()), Routes::of_shards);
+    let Some(slots) = info.get("shard_slots") else { return Ok(Routes::default()) };
+    let routes = Routes::of_info(slots, info.get("shard_namespaces").unwrap_or_default());
     routes.ok_or_else(|| connection.broken("the node does not know the shard layout yet"))
 }
 

@@ -11,7 +11,7 @@ use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
 use crate::generic::{self, expire, kv};
 use crate::system::{
-    backups, eviction, functions, import, scripts, shared, staging, tables, users,
+    backups, caches, eviction, functions, import, scripts, shared, staging, tables, users,
 };
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
 use crate::versioned;
@@ -53,6 +53,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionFlush => functions::flush(shared::changing(on)),
         Id::MemoryLimit => tables::limit(on, args),
         Id::EvictionSet => eviction::set(shared::changing(on), args),
+        Id::CacheAdd | Id::CacheRemove => caches::change(shared::changing(on), id, args),
         Id::Evict => eviction::evict(on, args),
         Id::KvUsed => eviction::restore(on, args),
         Id::AttemptRefused => Ok(refused_attempt(args)),
@@ -113,6 +114,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionDump => functions::dump(on),
         Id::FunctionStats => functions::stats(on, args),
         Id::ImportStatus => import::status(on),
+        Id::CacheList => Ok(caches::list(on)),
         Id::SharedList => shared::list(on),
         Id::SharedDiff => shared::diff(on, args),
         Id::KvList => generic::listing::list(on, args),

@@ -5,6 +5,8 @@ pub(crate) mod copies;
 pub(crate) mod database;
 pub(crate) mod foreign;
 pub(crate) mod housekeeping;
+pub(crate) mod index_counts;
+pub(crate) mod key_set;
 pub(crate) mod record;
 pub mod reply_codec;
 pub mod reply_size;

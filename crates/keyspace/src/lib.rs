@@ -46,7 +46,7 @@ pub use commands::read_set::{
 pub use context::awaited::{AwaitedKind, BlockedOn};
 pub use context::budget::{Budget, reply_too_large};
 pub use context::patience::Patience;
-pub use generic::scan::{cursor_of_slot, slot_of_cursor};
+pub use generic::scan::{cursor_of_slot, is_before_cursor, slot_of_cursor};
 pub use generic::sort::stored;
 pub use keyspace::VersionedFigures;
 pub use keyspace::code::StoredCode;
@@ -63,6 +63,7 @@ pub use plan::memory_bound::Sizes;
 pub use plan::repeated::RepeatedRead;
 pub use plan::staging::{Plan, Planned};
 pub use plan::victims::Victims;
+pub use plan::victims::coldness::COLDNESS_CLASSES;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
 pub use store::changes::{Change, DbKey, Flush, KeyChange};

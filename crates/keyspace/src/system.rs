@@ -2,6 +2,8 @@
 //! and the maintenance commands that the leader proposes.
 
 pub(crate) mod backups;
+pub(crate) mod caches;
+pub(crate) mod counting;
 pub(crate) mod eviction;
 pub(crate) mod foreign;
 pub mod functions;

@@ -11,7 +11,7 @@ use quorate_engine::{Engine, Found, Reader};
 
 use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
-use crate::layout::foreign::Tally;
+use crate::layout::index_counts::Tally;
 use crate::layout::record::Record;
 use crate::layout::revision::Moment;
 use crate::layout::{slot, space, system_space};
@@ -332,11 +332,15 @@ pub(crate) fn audit(keyspace: &Keyspace) {
     audit_elements(engine);
     audit_snapshot(keyspace);
     let databases = engine.get(system_space::databases_key().as_slice()).unwrap().unwrap();
-    let databases = crate::layout::database::Databases::decode(&databases).unwrap();
+    let mut databases = crate::layout::database::Databases::decode(&databases).unwrap();
+    databases.caches = system_space::caches(engine).unwrap().into();
     let (mut slots, mut expiries) = (BTreeSet::new(), BTreeSet::new());
     let mut counts: BTreeMap<(u32, bool), Tally> = BTreeMap::new();
-    let mut counted = databases.counts.clone();
-    counted.iter_mut().flat_map(|it| &mut it.parts).for_each(|it| it.1 = Tally::default());
+    let mut counted = databases.clone();
+    let subsets = counted.counts.iter_mut().map(|split| &mut split.counts);
+    for subset in subsets.chain(counted.cache_counts.as_deref_mut()) {
+        subset.databases.iter_mut().for_each(|(_, tallies)| tallies.fill(Tally::default()));
+    }
     for (meta, value) in records(engine, &[space::META]) {
         let physical = u32::from_be_bytes(meta[1..5].try_into().unwrap());
         let key = space::user_key_of_meta(&meta).unwrap();
@@ -345,7 +349,7 @@ pub(crate) fn audit(keyspace: &Keyspace) {
         let is_foreign = db.is_some_and(|db| databases.is_foreign(db, key));
         let mut count = |indexes: &mut BTreeSet<Vec<u8>>, index: &[u8]| {
             counts.entry((physical, is_foreign)).or_default().count(index, 1);
-            counted.iter_mut().filter(|_| db == Some(0)).for_each(|it| it.count(key, index, 1));
+            db.into_iter().for_each(|db| counted.count(db, key, index, 1));
             indexes.insert(index.to_vec());
         };
         count(&mut slots, space::slot(physical, slot::position(key), key).as_slice());
@@ -353,7 +357,8 @@ pub(crate) fn audit(keyspace: &Keyspace) {
             count(&mut expiries, space::expiry(expire_ms, physical, key).as_slice());
         }
     }
-    assert_eq!(databases.counts, counted, "the counts of slots");
+    assert_eq!(databases.counts, counted.counts, "the counts of a split");
+    assert_eq!(databases.cache_counts, counted.cache_counts, "the counts of the caches");
     let keys_of = |prefix| records(engine, &[prefix]).into_keys().collect::<BTreeSet<_>>();
     assert_eq!(keys_of(space::SLOT), slots, "the slot index");
     // For a flushed database, the entries of the expiry index may already be removed.

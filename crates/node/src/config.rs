@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
+use quorate_api::traffic::Tap;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret, Sharding};
 use quorate_consensus::{GroupId, Pace, Share};
@@ -154,6 +155,9 @@ pub struct Config {
     /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
     #[doc(hidden)]
     pub shard_starter: Option<Arc<dyn ShardStarter>>,
+    /// The observers of traffic, which all members and front-ends of this node share.
+    #[doc(hidden)]
+    pub tap: Tap,
 }
 
 /// The cache size of a disk engine opened by an offline tool.
@@ -268,6 +272,7 @@ impl Config {
             share: Share::WHOLE,
             counted: None,
             shard_starter: None,
+            tap: Tap::default(),
         }
     }
 }

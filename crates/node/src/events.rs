@@ -198,9 +198,9 @@ impl Events {
         if let Some(record) = replica.catalog().split()
             && !replica.is_forking()
         {
-            let slots = &record.plan.slots;
+            let keys = layout::moved_keys(&record.plan);
             let child = record.plan.child;
-            let text = format!("the slots {slots} were handed over to shard {child}");
+            let text = format!("{keys} were handed over to shard {child}");
             self.tell(local, EventKind::SplitMade, replica.applied(), "", text);
         }
     }

@@ -455,6 +455,14 @@ fn machine(
     Ok((Machine::open(engine).map_err(failed)?, None))
 }
 
+/// Creates the node's health monitors, and passes their initial settings to `replica`.
+fn start_health(config: &Config, replica: &mut Replica) -> Health {
+    let mut health = Health::default();
+    health.archive.set_schedule(config.backups.as_ref(), replica);
+    health.gossip.update_replica(replica);
+    health
+}
+
 fn assemble(
     env: &Env,
     config: Config,
@@ -494,9 +502,8 @@ fn assemble(
         verdict,
     };
     let mut replica = Replica::new(env, start, mailbox.replica_jobs());
-    let mut health = Health::default();
-    health.archive.set_schedule(config.backups.as_ref(), &mut replica);
-    health.gossip.update_replica(&mut replica);
+    replica.set_tap(config.tap.clone());
+    let mut health = start_health(&config, &mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);
     let watchers = Watchers::new(config.history_time, config.watch_progress_interval);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
-use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
@@ -111,8 +111,8 @@ impl Session for NodeSession {
 }
 
 impl ScopedSession for NodeSession {
-    fn act_in(&mut self, scope: Scope) {
-        self.pipeline.act_in(scope);
+    fn set_scope(&mut self, scope: FullScope) {
+        self.pipeline.set_scope(scope);
     }
 
     fn forget_scope(&mut self) {
@@ -131,7 +131,7 @@ impl ScopedSession for NodeSession {
 /// Methods that the shard router needs in addition to [`quorate_api::Api`].
 impl Node {
     /// Opens a session on which the shard router declares the data that each command needs (its
-    /// [`Scope`]). The command is rejected unless this group owns that data.
+    /// [`FullScope`]). The command is rejected unless this group owns that data.
     pub fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Box::new(NodeSession::open(&self.driver))
     }

@@ -22,7 +22,7 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, Consistency, Error, Status
 use quorate_consensus::NodeId;
 use quorate_env::Env;
 use quorate_replica::members::DesiredRole;
-use quorate_replica::shards::{Ownership, ShardRecord};
+use quorate_replica::shards::ShardRecord;
 use quorate_replica::{Replica, Stop};
 use tokio::sync::mpsc;
 
@@ -402,7 +402,7 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
     // Use the initial shard map, because the other members may have bootstrapped long ago and split
     // the shard since.
     let first_map = ShardMap::even(layout.initial_shards);
-    let Some(slots) = first_map.slots(shard) else { return Ok(()) };
+    let Some(owner) = first_map.owner(shard) else { return Ok(()) };
     let Sharding::Shard { root: cluster, .. } = local.config.sharding else { return Ok(()) };
     for (node, member) in members {
         if let Some((_, addr)) = root.others.iter().find(|(name, _)| *name == member.name) {
@@ -413,7 +413,7 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
         cluster: cluster_of_shard(cluster, shard),
         members,
         format: FIRST_FORMAT,
-        shards: Some(ShardRecord::Shard(Ownership { shard, slots: slots.clone() })),
+        shards: Some(ShardRecord::Shard(owner.clone())),
     };
     bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)
         .map_err(|error| Stop(error.to_string()))

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use quorate_api::backup::{Export, Target};
-use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::shards::{Ownership, ShardId, Slots, Split};
 pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
@@ -136,6 +136,11 @@ impl Replay {
     /// The slots that the state serves.
     pub fn slots(&self) -> Slots {
         self.machine.catalog().slots()
+    }
+
+    /// Returns the record of the keys that the state serves, or `None` for the root group.
+    pub fn ownership(&self) -> Option<&Ownership> {
+        self.machine.catalog().ownership()
     }
 
     /// The header that a backup of the state has.

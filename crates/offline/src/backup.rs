@@ -244,8 +244,8 @@ impl Passage<'_> {
             Sifted::System(keyspace) => {
                 let (index, node, member) = begin;
                 let mut machine = admitted(*keyspace, self.shard, self.map)?;
-                match self.map.slots(self.shard) {
-                    Some(slots) => machine.settle_shard(slots).map_err(unusable)?,
+                match self.map.owner(self.shard) {
+                    Some(owner) => machine.settle_shard(owner).map_err(unusable)?,
                     None => machine.settle_root(self.map).map_err(unusable)?,
                 }
                 machine.bootstrap_beyond(index, node, member, self.now_ms).map_err(unusable)?;

@@ -1,7 +1,9 @@
 //! Counts the keys in a backup without reading the whole file.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
+use quorate_api::namespace::NamespaceId;
 use quorate_keyspace::snapshot::{Census, KeyCounts};
 use quorate_node::backup::{BackupError, Contents, Unpacker};
 
@@ -24,9 +26,10 @@ pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
 
 /// Like [`key_counts`], but also identifies the databases.
 ///
-/// In a sharded backup, shard 1 represents all shards: it stores databases 1 to 15, and takes part
-/// in every flush of database 0. Shard 1 follows the root group in the file, so the databases
-/// remain unknown if the root group is larger than 64 MiB.
+/// In a sharded backup, shard 1 represents the default namespace: it stores databases 1 to 15, and
+/// takes part in every flush of database 0. Shard 1 follows the root group in the file, so the
+/// databases remain unknown if the root group is larger than 64 MiB. Every other namespace counts
+/// as one additional database, whose flushes are unknown.
 ///
 /// # Errors
 /// [`BackupError`].
@@ -41,10 +44,18 @@ pub fn census(input: &mut dyn Read) -> Result<Census, BackupError> {
         }
     }
     unpacker.next_shard()?;
-    let Census { counts: first_shard, mut databases } = census_of_group(&mut unpacker)?;
-    if let Some((_, keys)) = databases.first_mut() {
-        *keys = keys.saturating_add(counts.keys.saturating_sub(first_shard.keys));
+    let mut databases = census_of_group(&mut unpacker)?.databases;
+    let Contents { shards, map, .. } = unpacker.contents();
+    let mut namespaces = BTreeMap::<u32, u64>::new();
+    for (part, owner) in shards.iter().zip(map.owners()).skip(1) {
+        let keys = match databases.first_mut() {
+            Some((_, keys)) if owner.namespace == NamespaceId::DEFAULT => keys,
+            // Physical IDs count up from 0, so the highest IDs are unused.
+            _ => namespaces.entry(u32::MAX - u32::from(owner.namespace.number())).or_default(),
+        };
+        *keys = keys.saturating_add(part.keys);
     }
+    databases.extend(namespaces);
     Ok(Census { counts, databases })
 }
 

@@ -1,7 +1,7 @@
-//! Verifies that every hash slot is owned by exactly one Raft group in the stored states of the
-//! root group and the shards.
+//! Ensures that every key is owned by exactly one Raft group in the stored states of the root group
+//! and the shards.
 
-use quorate_api::shards::{ShardId, ShardMap};
+use quorate_api::shards::{Ownership, ShardId, ShardMap};
 use quorate_node::directory::Machine;
 
 /// Checks that `state` has the keys of `shard` in `map`. The root has all if there are no shards.
@@ -10,8 +10,9 @@ use quorate_node::directory::Machine;
 /// Why it has not.
 pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &Machine) -> Result<(), String> {
     let (catalog, count) = (state.catalog(), map.count());
-    // The same slots may be cut into other ranges.
-    let slots = catalog.slots().filter(|_| true);
+    let slots = catalog.slots();
+    let has_listed_keys =
+        map.owner(shard).is_some_and(|listed| listed.keys().has_same_keys(&catalog.keys()));
     match catalog.ownership() {
         Some(owner) if shard == ShardId::ROOT => {
             Err(format!("the data contains only shard {}, not a whole cluster", owner.shard))
@@ -25,12 +26,75 @@ pub(crate) fn check(map: &ShardMap, shard: ShardId, state: &Machine) -> Result<(
                 "the root group's shard map lists {own} shards, but the data contains {count}"
             ))
         }
-        Some(owner) if owner.shard == shard && map.slots(shard) == Some(&slots) => Ok(()),
-        _ => Err(format!("the slots of shard {shard} do not match the shard map")),
+        Some(owner) if owner.shard == shard && has_listed_keys => Ok(()),
+        _ => Err(format!("the slots or prefixes of shard {shard} do not match the shard map")),
     }
 }
 
 /// The number of shards in the identity of a root whose machine has those of `map`.
 pub(crate) fn in_identity(map: &ShardMap) -> u16 {
     map.count().min(u16::try_from(quorate_api::limits::MACHINE_SHARDS_MAX).unwrap_or(u16::MAX))
+}
+
+/// Removes from `owner` the slots and prefixes of `newer`, a shard with a higher number. Returns
+/// `None` if the two records together have too many prefixes to come from one cluster.
+pub(crate) fn subtract(mut owner: Ownership, newer: &Ownership) -> Option<Ownership> {
+    if owner.namespace == newer.namespace {
+        owner.slots = owner.slots.filter(|slot| !newer.slots.contains(slot));
+    }
+    if owner.namespaces != newer.namespaces {
+        owner.namespaces = owner.namespaces.union(&newer.namespaces)?.into();
+    }
+    Some(owner)
+}
+
+/// Returns true if the record `stored` has all keys of `wanted`, another record of the same shard.
+pub(crate) fn covers(stored: &Ownership, wanted: &Ownership) -> bool {
+    let namespaces = stored.namespaces.overlapping(&wanted.namespaces, wanted.namespace);
+    namespaces.iter().all(|namespace| *namespace == stored.namespace)
+        && wanted.slots.filter(|slot| !stored.slots.contains(slot)).count() == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::prefix::Prefix;
+    use quorate_api::shards::Split;
+
+    use super::*;
+
+    /// Returns the maps of a cluster that splits off `a:` and `a:b:`, and then spreads `a:`.
+    fn history() -> Vec<ShardMap> {
+        let mut maps = vec![ShardMap::even(1)];
+        for (number, prefix) in [(2, Some("a:")), (4, Some("a:b:")), (6, None)] {
+            let map = maps.last().unwrap();
+            let plan = match prefix {
+                Some(prefix) => map.plan_namespace(&[Prefix::new(0, prefix).unwrap()]).unwrap(),
+                None => map.plan_slots(ShardId(2), "0-99".parse().unwrap()),
+            };
+            let next = map.after(&Split { number, ..plan }).unwrap();
+            maps.push(next);
+        }
+        maps
+    }
+
+    #[test]
+    fn records_of_any_age_are_reduced_to_the_keys_of_the_latest_map() {
+        let maps = history();
+        let latest = maps[3].owners();
+        for stored in maps.iter().flat_map(ShardMap::owners) {
+            // Each newer shard has the record with which it was created.
+            let newer = maps[usize::from(stored.shard.0)..].iter();
+            let mut newer = newer.map(|map| map.owners().last().unwrap());
+            let left = newer.try_fold(stored.clone(), subtract).unwrap();
+            assert_eq!(left.keys(), stored.shard.pick(latest).unwrap().keys());
+        }
+    }
+
+    #[test]
+    fn a_parent_covers_its_later_record_but_not_its_earlier_record() {
+        for (maps, parent) in history().windows(2).zip([1, 2, 2].map(ShardId)) {
+            let [before, after] = [&maps[0], &maps[1]].map(|map| map.owner(parent).unwrap());
+            assert!(covers(before, after) && !covers(after, before), "{after:?}");
+        }
+    }
 }

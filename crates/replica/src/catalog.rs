@@ -4,10 +4,12 @@
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.
 
+mod planted;
 mod splits;
 
 use std::sync::Arc;
 
+use quorate_api::namespace::Namespaces;
 use quorate_api::shards::ShardMap;
 use quorate_consensus::codec::Reader;
 use quorate_consensus::{Index, NodeId};
@@ -65,6 +67,14 @@ impl Catalog {
     /// What a shard may serve; `None` in every other group.
     pub fn ownership(&self) -> Option<&Ownership> {
         if let Some(ShardRecord::Shard(ownership)) = &self.shards { Some(ownership) } else { None }
+    }
+
+    /// Returns the table with which this group checks the calls of scripts, if it has shards.
+    pub(crate) fn namespaces(&self) -> Option<&Arc<Namespaces>> {
+        match self.shards.as_ref()? {
+            ShardRecord::Root(layout) => Some(layout.map.namespaces()),
+            ShardRecord::Shard(owner) => Some(&owner.namespaces),
+        }
     }
 
     /// Makes a new group the root or a shard.

@@ -161,6 +161,7 @@ impl Replica {
         status.entries = self.machine.entries;
         (status.expired_keys, status.evicted_keys) = self.expired_and_evicted();
         status.eviction = keyspace.eviction_settings();
+        status.can_evict_caches = (!keyspace.caches().is_empty()).then(|| keyspace.can_evict());
         status.holds_expiry = keyspace.holds_expiry();
         status.imports_versioned = keyspace.versioned().is_importing;
         status.raised_alarms = keyspace.raised_alarms();

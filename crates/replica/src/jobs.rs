@@ -70,6 +70,8 @@ pub(crate) enum Job {
         made: Box<Result<Made, ApplyError>>,
         fetched: FetchedRecords,
     },
+    /// How cold the evictable keys are.
+    ColdnessSampled(Result<crate::memory_share::Profile, EngineError>),
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
     /// The grown usage table, and the old one that it was built from.

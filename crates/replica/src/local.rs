@@ -543,7 +543,10 @@ impl Local {
         let Some(share) = &mut self.memory_share else { return };
         let (used_bytes, own_bytes) = (keyspace.used_bytes(), keyspace.own_bytes());
         let (can_evict, policy) = (keyspace.can_evict(), keyspace.eviction_policy());
-        let data = Data { used_bytes, own_bytes, can_evict, is_volatile: policy.is_volatile() };
+        let spares_keys =
+            policy.is_volatile() || (policy.evicts() && !keyspace.caches().is_empty());
+        let data = Data { used_bytes, own_bytes, can_evict, spares_keys };
+        share.resize_profile(|| keyspace.evictable_bytes());
         share.tell(data, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
         self.memory_limit = share.take_limit(evicts, is_leading);
@@ -606,10 +609,14 @@ impl Local {
         used > limit
     }
 
-    /// True if keys can be evicted, or the elements of the last ones are still being freed.
+    /// True if this replica or its neighbours can evict keys, or if the elements of evicted keys
+    /// are still being freed.
     pub fn can_free_memory(&self) -> bool {
         let keyspace = self.keyspace();
-        keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
+        keyspace.eviction_policy().evicts()
+            && (keyspace.can_evict()
+                || keyspace.has_garbage()
+                || self.memory_share.as_ref().is_some_and(|share| share.relies_on_neighbours))
     }
 
     /// True when views keep so many old values that this node is beyond its reserve.

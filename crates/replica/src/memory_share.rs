@@ -7,6 +7,8 @@
 //! data.
 
 mod parts;
+mod profile;
+mod sampling;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +18,8 @@ use quorate_consensus::Share;
 use quorate_env::Mono;
 
 use self::parts::{Claims, Holding, Part};
+pub(crate) use self::profile::Profile;
+use self::sampling::Sampling;
 use crate::line::Line;
 use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedScale};
@@ -128,8 +132,8 @@ pub(crate) struct Data {
     pub(crate) used_bytes: u64,
     pub(crate) own_bytes: u64,
     pub(crate) can_evict: bool,
-    /// True with a policy that spares the keys without a TTL.
-    pub(crate) is_volatile: bool,
+    /// True if a `volatile` policy or the cache list excludes keys from eviction.
+    pub(crate) spares_keys: bool,
 }
 
 /// The data that a limit applies to.
@@ -155,6 +159,11 @@ pub(crate) struct MemoryShare {
     pub(crate) neighbours: Neighbours,
     data: SharedLoad,
     part: Part,
+    sampling: Sampling,
+    /// The size above which this member evicts. Its limit is lower until the others have made room.
+    pub(crate) eviction_bytes: u64,
+    /// True for a shard that has no key to evict, while other shards can evict keys for it.
+    pub(crate) relies_on_neighbours: bool,
     /// Its last limit, while it leads and evicts.
     granted_bytes: Option<u64>,
     /// With the disk engine and eviction: what the data take on the members that have them in
@@ -192,6 +201,9 @@ impl MemoryShare {
         Self {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
+            sampling: Sampling::NotStarted,
+            eviction_bytes: limit_bytes,
+            relies_on_neighbours: false,
             granted_bytes: None,
             told_bytes: None,
             is_root,
@@ -244,7 +256,7 @@ impl MemoryShare {
         // All members of a shard see this at the same entry, and so forget it together.
         self.kept_until = self.kept_until.filter(|_| data.can_evict);
         self.kept_bytes = match data {
-            Data { is_volatile: false, .. } => 0,
+            Data { spares_keys: false, .. } => 0,
             Data { can_evict: false, .. } => data.own_bytes,
             _ => data.own_bytes.min(self.kept_bytes),
         };
@@ -252,7 +264,8 @@ impl MemoryShare {
         let evicts = data.can_evict || !self.is_root;
         let kept_bytes = if evicts && !is_cut_off { self.kept_bytes } else { data.own_bytes };
         let used_bytes = used_bytes.max(self.fetched_bytes);
-        let holding = Holding { used_bytes, kept_bytes, evicts, is_cut_off };
+        let holding =
+            Holding { used_bytes, kept_bytes, evicts, can_evict: data.can_evict, is_cut_off };
         self.part.tell(holding, self.is_recent() || is_cut_off, self.machine_bytes, self.members());
     }
 
@@ -337,6 +350,9 @@ impl MemoryShare {
     pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
         let fullest @ MemoryPressure { limit_bytes, shards, .. } = self.fullest();
+        self.eviction_bytes = limit;
+        self.relies_on_neighbours =
+            evicts && !self.can_evict && !self.is_root && self.can_neighbours_evict();
         if !evicts || !is_leading || limit_bytes == u64::MAX {
             return limit;
         }
@@ -345,6 +361,11 @@ impl MemoryShare {
         let held = self.told_bytes.unwrap_or(self.data.bytes());
         let granted = parts::granted(before, held, room, limit_bytes, shards + 1);
         *self.granted_bytes.insert(limit.min(granted))
+    }
+
+    /// Another node reports a part beyond its free memory only if its shards can evict keys.
+    fn can_neighbours_evict(&self) -> bool {
+        self.part.can_others_evict() || self.fullest.room(true) > self.fullest.room(false).max(1)
     }
 
     /// With eviction: the level of a member that holds `own_bytes`, and may hold `limit`.

@@ -233,6 +233,11 @@ impl Replica {
         crate::scripts::is_read_only(self.keyspace(), spec, args)
     }
 
+    /// Reports the calls of scripts to `tap`.
+    pub fn set_tap(&mut self, tap: quorate_api::traffic::Tap) {
+        self.scripts.shared.tap = tap;
+    }
+
     /// The function that has run longest on this node's lanes.
     pub fn running_function(&self) -> Option<Running> {
         self.scripts.shared.running.oldest(self.local.env.clock.wall_us())

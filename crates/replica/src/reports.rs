@@ -49,6 +49,7 @@ impl Replica {
                     self.end_trial(outcome)?;
                 }
             }
+            Job::ColdnessSampled(profile) => on.coldness_sampled(profile?),
             Job::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
             Job::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,

@@ -3,8 +3,9 @@
 //! for which either has changed since.
 
 use quorate_api::Error;
-use quorate_api::scope::{Need, Scope, reaches_keys};
+use quorate_api::scope::{FullScope, Need, Scope, reaches_keys};
 use quorate_api::shards::ShardId;
+use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Keyspace;
 
 use crate::catalog::Catalog;
@@ -57,11 +58,20 @@ fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Res
 
 /// The refusal is no reply, because the idempotency table would keep that.
 #[inline(never)]
-fn check_scope(catalog: &Catalog, scope: Scope) -> Result<(), Error> {
+fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
+    let FullScope { scope, namespace, mut version } = full;
+    if planted::is(Planted::OldVersionAccepted) {
+        version = catalog.ownership().map_or(0, |owner| owner.version);
+    }
     let is_owned = match (scope, catalog.ownership()) {
         (Scope::Root, _) => catalog.shard_map().is_some(),
         (_, None) => catalog.has_all_keys(),
-        (Scope::Shard { slots }, Some(owner)) => owner.slots.count() == usize::from(slots),
+        (_, Some(owner)) if namespace != owner.namespace || version < owner.version => false,
+        // A lagging replica still has the keys of a new shard, and must not count them again.
+        (Scope::Shard { slots }, Some(owner)) => {
+            owner.slots.count() == usize::from(slots) && version == owner.version
+        }
+        (Scope::Whole, Some(owner)) => owner.slots.is_all(),
         (Scope::Databases, Some(owner)) => owner.shard == ShardId::FIRST,
         (Scope::Slots { first, last }, Some(owner)) => {
             owner.slots.ranges().iter().any(|it| it.contains(&first) && it.contains(&last))

@@ -18,7 +18,7 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::limits::UNREAD_BYTES_MAX;
-use quorate_api::scope::Scope;
+use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
@@ -188,7 +188,7 @@ struct State {
     tickets: Vec<u64>,
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
-    scope: Option<Scope>,
+    scope: Option<FullScope>,
     signature: Option<u64>,
     senders: Senders,
     executed: Executed,
@@ -316,7 +316,7 @@ impl Pipeline {
     }
 
     /// Its commands take effect only if the group owns `scope`, from now on.
-    pub fn act_in(&self, scope: Scope) {
+    pub fn set_scope(&self, scope: FullScope) {
         self.0.borrow_mut().scope = Some(scope);
     }
 

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::limits::SHARDS_MAX;
+use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::placement::Move;
+use quorate_api::prefix::Prefix;
+pub use quorate_api::shards::Ownership;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -18,6 +21,9 @@ pub(crate) const RECORD: &[u8] = b"shards";
 
 const ROOT: u8 = 1;
 const SHARD: u8 = 2;
+/// The same records with namespaces, which need cluster format 5.
+const ROOT_WITH_NAMESPACES: u8 = 3;
+const SHARD_WITH_NAMESPACES: u8 = 4;
 
 /// What the root knows about its shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +36,9 @@ pub struct Layout {
     pub initial_members: Vec<(NodeId, Member)>,
     /// Splits go on until there are so many shards.
     pub wanted_shards: u16,
+    /// The prefixes of the namespace that those splits create or spread. An empty list stands for
+    /// the default namespace.
+    pub wanted_prefixes: Vec<Prefix>,
     /// The one split that is under way. The map is that from before it.
     pub split: Option<Split>,
     /// What an operator wants of that split.
@@ -61,9 +70,23 @@ pub enum SplitWish {
 }
 
 impl Layout {
+    /// Returns true if cluster format 4 can represent this layout.
+    pub fn is_slots_only(&self) -> bool {
+        self.map.namespaces().is_slots_only()
+            && self.wanted_prefixes.is_empty()
+            && self.split.as_ref().is_none_or(Split::is_slots_only)
+    }
+
     /// Its bytes, in the record and in the entry that changes it.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![ROOT];
+        let mut out = Vec::new();
+        if self.is_slots_only() {
+            out.push(ROOT);
+        } else {
+            out.push(ROOT_WITH_NAMESPACES);
+            put_bytes(&mut out, &self.map.encode_namespaces());
+            put_bytes(&mut out, &Prefix::encode_all(&self.wanted_prefixes));
+        }
         put_varint(&mut out, self.version);
         put_varint(&mut out, self.map.count().into());
         self.map.iter().for_each(|(_, slots)| put_slots(&mut out, slots));
@@ -99,10 +122,13 @@ impl Layout {
         }
     }
 
-    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+    fn read(reader: &mut Reader, has_namespaces: bool) -> Result<Self, DecodeError> {
+        let namespaces = if has_namespaces { reader.bytes()? } else { Bytes::new() };
+        let wanted_prefixes = if has_namespaces { read_prefixes(reader)? } else { Vec::new() };
         let version = reader.varint()?;
         let shards = (0..reader.count(1)?).map(|_| read_slots(reader));
-        let map = ShardMap::new(shards.collect::<Result<_, _>>()?).ok_or(DecodeError::Range)?;
+        let map = ShardMap::with_namespaces(shards.collect::<Result<_, _>>()?, &namespaces)
+            .ok_or(DecodeError::Range)?;
         let members = (0..reader.count(3)?).map(|_| read_member(reader));
         let initial_members = members.collect::<Result<_, _>>()?;
         let wanted_shards = read_u16(reader)?;
@@ -121,6 +147,7 @@ impl Layout {
             map: map.into(),
             initial_members,
             wanted_shards,
+            wanted_prefixes,
             split,
             wish,
             made_by,
@@ -132,15 +159,6 @@ impl Layout {
             leaving: (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?,
         })
     }
-}
-
-/// What a shard may serve.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ownership {
-    /// Which shard it is.
-    pub shard: ShardId,
-    /// Its slots of database 0.
-    pub slots: Slots,
 }
 
 /// The record.
@@ -178,10 +196,16 @@ impl ShardRecord {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::Root(layout) => layout.encode(),
-            Self::Shard(Ownership { shard, slots }) => {
-                let mut out = vec![SHARD];
+            Self::Shard(Ownership { shard, slots, namespace, namespaces, version }) => {
+                let has_namespaces = !namespaces.is_slots_only();
+                let mut out = vec![if has_namespaces { SHARD_WITH_NAMESPACES } else { SHARD }];
                 put_varint(&mut out, shard.0.into());
                 put_slots(&mut out, slots);
+                if has_namespaces {
+                    out.push(namespace.number());
+                    put_bytes(&mut out, &namespaces.encode());
+                    put_varint(&mut out, (*version).into());
+                }
                 out.into()
             }
         }
@@ -190,11 +214,20 @@ impl ShardRecord {
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let record = match reader.u8()? {
-            ROOT => Self::Root(Arc::new(Layout::read(reader)?)),
-            SHARD => {
-                let shard = ShardId(read_u16(reader)?);
-                Self::Shard(Ownership { shard, slots: read_slots(reader)? })
-            }
+            ROOT => Self::Root(Arc::new(Layout::read(reader, false)?)),
+            ROOT_WITH_NAMESPACES => Self::Root(Arc::new(Layout::read(reader, true)?)),
+            SHARD => Self::Shard(Ownership {
+                shard: ShardId(read_u16(reader)?),
+                slots: read_slots(reader)?,
+                ..Ownership::default()
+            }),
+            SHARD_WITH_NAMESPACES => Self::Shard(Ownership {
+                shard: ShardId(read_u16(reader)?),
+                slots: read_slots(reader)?,
+                namespace: NamespaceId::new(reader.u8()?.into()).ok_or(DecodeError::Range)?,
+                namespaces: read_namespaces(reader)?,
+                version: read_u32(reader)?,
+            }),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -215,13 +248,20 @@ fn put_names(out: &mut Vec<u8>, names: &[String]) {
     names.iter().for_each(|name| put_bytes(out, name.as_bytes()));
 }
 
-pub(crate) fn put_split(
-    out: &mut Vec<u8>,
-    Split { number, parent, child, slots, machines }: &Split,
-) {
-    [*number, parent.0.into(), child.0.into()].into_iter().for_each(|it| put_varint(out, it));
-    put_slots(out, slots);
-    put_names(out, machines);
+/// Appends a plan. Every plan has slots, so an empty set of slots can announce the fields that
+/// cluster format 5 adds.
+pub(crate) fn put_split(out: &mut Vec<u8>, plan: &Split) {
+    for number in [plan.number, plan.parent.0.into(), plan.child.0.into()] {
+        put_varint(out, number);
+    }
+    if !plan.is_slots_only() || plan.slots.count() == 0 {
+        put_slots(out, &Slots::default());
+        put_bytes(out, &Prefix::encode_all(&plan.prefixes));
+        put_bytes(out, &plan.namespaces.encode());
+        put_varint(out, plan.parent_version.into());
+    }
+    put_slots(out, &plan.slots);
+    put_names(out, &plan.machines);
 }
 
 fn put_move(out: &mut Vec<u8>, Move { shard, from, to, reason, begun_in }: &Move) {
@@ -248,13 +288,33 @@ fn read_names(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
 }
 
 pub(crate) fn read_split(reader: &mut Reader) -> Result<Split, DecodeError> {
-    Ok(Split {
+    let mut plan = Split {
         number: reader.varint()?,
         parent: ShardId(read_u16(reader)?),
         child: ShardId(read_u16(reader)?),
         slots: read_slots(reader)?,
-        machines: read_names(reader)?,
-    })
+        ..Split::default()
+    };
+    if plan.slots.count() == 0 {
+        plan.prefixes = read_prefixes(reader)?;
+        plan.namespaces = read_namespaces(reader)?;
+        plan.parent_version = read_u32(reader)?;
+        plan.slots = read_slots(reader)?;
+    }
+    plan.machines = read_names(reader)?;
+    Ok(plan)
+}
+
+fn read_prefixes(reader: &mut Reader) -> Result<Vec<Prefix>, DecodeError> {
+    Prefix::decode_all(&reader.bytes()?).ok_or(DecodeError::Range)
+}
+
+fn read_namespaces(reader: &mut Reader) -> Result<Arc<Namespaces>, DecodeError> {
+    Namespaces::decode(&reader.bytes()?).map(Arc::new).ok_or(DecodeError::Range)
+}
+
+fn read_u32(reader: &mut Reader) -> Result<u32, DecodeError> {
+    u32::try_from(reader.varint()?).map_err(|_| DecodeError::Range)
 }
 
 fn read_u16(reader: &mut Reader) -> Result<u16, DecodeError> {
@@ -285,12 +345,27 @@ mod tests {
     }
 
     #[test]
+    fn records_with_namespaces_come_back_as_they_were_written() {
+        let database = |db| vec![Prefix::new(db, "").unwrap()];
+        let map = ShardMap::even(1);
+        let plan = Split { number: 7, ..map.plan_namespace(&database(3)).unwrap() };
+        let map = Arc::new(map.after(&plan).unwrap());
+        let parent = ShardRecord::Shard(map.owners()[0].clone());
+        let bytes = [&b"\x04\x01\x01\0\xff\x7f\x01\x13\x01"[..], &[0; 15], b"\x02\x03\0\x07"];
+        assert_eq!(parent.encode(), bytes.concat());
+        assert_eq!(ShardRecord::decode(parent.encode()), Ok(parent));
+
+        let split = Some(map.plan_namespace(&database(4)).unwrap());
+        let layout = Layout { map, split, wanted_prefixes: database(4), ..Layout::default() };
+        assert_eq!(*Layout::decode(layout.encode()).unwrap(), layout);
+    }
+
+    #[test]
     fn the_bytes_of_both_records_are_fixed_and_come_back() {
         let (name, peer_addr) = ("a".to_owned(), "not kept".to_owned());
         let member = Member { name, instance: 7, peer_addr, ..Member::default() };
         let root = ShardRecord::of_root(2, &[(NodeId(1), member)]);
-        let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
-        let shard = ShardRecord::Shard(Ownership { shard: ShardId(2), slots });
+        let shard = ShardRecord::Shard(ShardMap::even(2).owner(ShardId(2)).unwrap().clone());
         let of_root =
             b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0\x02\0\0";
         for (record, bytes) in [(root, &of_root[..]), (shard, b"\x02\x02\x01\x80\x40\xff\x7f")] {

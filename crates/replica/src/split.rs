@@ -140,8 +140,8 @@ impl Step {
     /// What it does, for an operator.
     pub fn describe(&self) -> String {
         match self {
-            Self::Begin(Split { child, slots, .. }) => {
-                format!("the split of slots {slots} into shard {child} begins")
+            Self::Begin(plan) => {
+                format!("the split of {} into shard {} begins", plan.describe_keys(), plan.child)
             }
             Self::Join(node, Member { name, .. }) => {
                 format!("number {node} is the learner of {name} for the split")
@@ -204,7 +204,14 @@ mod tests {
     #[test]
     fn the_bytes_of_the_steps_and_of_the_record_are_fixed_and_come_back() {
         let (slots, machines) = (Slots::new(vec![5..=6]).unwrap(), vec!["a".to_owned()]);
-        let plan = Split { number: 9, parent: ShardId(1), child: ShardId(2), slots, machines };
+        let plan = Split {
+            number: 9,
+            parent: ShardId(1),
+            child: ShardId(2),
+            slots,
+            machines,
+            ..Split::default()
+        };
         let of_plan = [9, 1, 2, 1, 5, 6, 1, 1, b'a'];
         let learner = Member { name: "a".to_owned(), instance: 7, ..Member::default() };
         for (step, bytes) in [

@@ -47,6 +47,7 @@ impl Replica {
             on.ask_for_commits();
         }
         on.count_arriving(self.receiver.arriving.map_or(0, |(bytes, _)| bytes));
+        on.sample_coldness();
         on.tell_neighbours();
         self.limit.watch(on);
         self.limit.size_tables(on, writes);

@@ -37,6 +37,7 @@ mod serve;
 pub mod server;
 mod session;
 mod settings;
+mod slot_map;
 pub mod stats;
 mod strangers;
 mod subscribing;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quorate_api::Consistency;
 use quorate_api::audit::Audit;
 use quorate_api::limits::CONNECTIONS_MAX;
+use quorate_api::traffic::Tap;
 use quorate_env::net::Certificate;
 
 /// Applies a new value and returns it as CONFIG GET will show it. An error says what the value must
@@ -80,6 +81,8 @@ pub struct Options {
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
+    /// The node's observers of traffic.
+    pub tap: Tap,
     /// The certificates for INFO.
     pub certificates: Option<Certificates>,
 }
@@ -98,6 +101,7 @@ impl Default for Options {
             facts: Vec::new(),
             consistency: Consistency::Linearizable,
             audit: Audit::default(),
+            tap: Tap::default(),
             certificates: None,
         }
     }

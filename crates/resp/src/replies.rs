@@ -74,6 +74,8 @@ pub(crate) enum Awaited {
     User { of: Counted, request: Box<SetUser>, muted: bool },
     /// It answers ACL DELUSER, or a CONFIG SET for all nodes.
     Change { of: Counted, record: OpenRecord, muted: bool },
+    /// The response to a check of some watched keys of the next [`Awaited::Multi`].
+    WatchCheck,
     /// It is a transaction's answer, into which local replies are spliced.
     Multi { splice: Splice, due: Due, muted: bool },
 }

@@ -21,6 +21,7 @@ use crate::options::{Certificates, Options, RaiseFileLimit, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
+use crate::slot_map::SlotMap;
 use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
 use crate::unread::Unread;
@@ -50,6 +51,7 @@ pub struct Server {
     pub(crate) users_version: Cell<u64>,
     pub(crate) denials: Denials,
     pub(crate) audit: Audit,
+    pub(crate) tap: quorate_api::traffic::Tap,
     /// The node's default for reads.
     pub(crate) consistency: Consistency,
     pub(crate) strangers: Strangers,
@@ -57,6 +59,7 @@ pub struct Server {
     pub(crate) version: String,
     pub(crate) master_name: String,
     pub(crate) is_cluster_mode: bool,
+    pub(crate) slot_map: RefCell<SlotMap>,
     /// The group as the last events of Sentinel have left it.
     pub(crate) announced: RefCell<Option<Group>>,
     /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
@@ -129,11 +132,13 @@ impl Server {
             version: options.version,
             master_name: options.master_name,
             is_cluster_mode: options.is_cluster_mode,
+            slot_map: RefCell::default(),
             announced: RefCell::default(),
             lets_go: Cell::new(false),
             facts: options.facts,
             certificates: options.certificates,
             audit: options.audit,
+            tap: options.tap,
             consistency: options.consistency,
             settings: RefCell::new(settings),
             connections_max: Cell::new(options.connections_max),

@@ -9,10 +9,11 @@ mod dispatch;
 mod noting;
 pub(crate) mod offloading;
 mod reporting;
+mod tapping;
 
 use std::rc::Rc;
 
-use quorate_api::Consistency;
+use quorate_api::{Answer, Consistency};
 use quorate_env::clock::Sleep;
 
 use crate::access::Access;
@@ -89,6 +90,8 @@ pub(crate) struct Session {
     pub(crate) feed: Option<Rc<Feed>>,
     pub(crate) multi: Option<Multi>,
     pub(crate) watches: Watches,
+    /// The response to a failed check of watched keys, which replaces the response to their EXEC.
+    failed_watch_check: Option<Box<Answer>>,
     pub(crate) subscriptions: Subscriptions,
     /// Set by CLIENT TRACKING ON.
     pub(crate) tracking: Option<Box<Tracking>>,
@@ -133,6 +136,7 @@ impl Session {
             feed: None,
             multi: None,
             watches: Watches::default(),
+            failed_watch_check: None,
             subscriptions: Subscriptions::default(),
             tracking: None,
             executed: Executed::Command,

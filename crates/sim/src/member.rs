@@ -11,9 +11,12 @@ use std::time::Duration;
 
 use quorate::{Listen, ServeError, Server, ServerConfig};
 use quorate_api::growth::Order;
+use quorate_api::prefix::Prefix;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, Place};
+use quorate_api::{
+    AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, OwnedCall, Place, Reply,
+};
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
@@ -165,7 +168,14 @@ async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()
         .filter_map(|word| if let Frame::Bulk(word) = word { Some(word) } else { None })
         .collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let answer = match node.administer(request(&words)?).await {
+    let outcome = match *words.as_slice() {
+        ["CACHE", "ADD", ref all @ ..] => change_caches(&*node, &["CACHE.ADD"], all).await?,
+        ["CACHE", "REMOVE", ref all @ ..] => {
+            change_caches(&*node, &["CACHE.REMOVE", "FORCE"], all).await?
+        }
+        _ => node.administer(request(&words)?).await,
+    };
+    let answer = match outcome {
         Ok(AdminReply::Refused(why)) => Frame::Error(format!("REFUSED {why}")),
         Ok(AdminReply::Status(status)) => Frame::Array(status.members.iter().map(row).collect()),
         Ok(AdminReply::Moves(all)) => {
@@ -178,6 +188,26 @@ async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()
     let mut bytes = Vec::new();
     encode(&answer, &mut bytes);
     stream.write_all(&bytes).await.ok()
+}
+
+/// Executes an internal `command` on the cache list. Returns `None` if a prefix is malformed.
+async fn change_caches(
+    node: &dyn Api,
+    command: &[&str],
+    prefixes: &[&str],
+) -> Option<Result<AdminReply, Error>> {
+    let mut words = command.to_vec();
+    for prefix in prefixes {
+        let (db, text) = prefix.split_once('/')?;
+        words.extend([db, text]);
+    }
+    let mut session = node.open();
+    session.submit(OwnedCall::new(words)?.as_call());
+    let answer = std::future::poll_fn(|cx| session.poll_answer(cx)).await;
+    Some(answer.map(|reply| match reply {
+        Reply::Error(error) => AdminReply::Refused(error.message.into_owned()),
+        _ => AdminReply::Done,
+    }))
 }
 
 /// The request that an operator's words stand for.
@@ -209,6 +239,12 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
             AdminRequest::Shards(Order::Grow { shards, is_forced })
         }
         ["SPLIT", slots] => AdminRequest::Shards(Order::Split(slots.parse().ok()?)),
+        ["NAMESPACE", shards, ref prefixes @ ..] => AdminRequest::Shards(Order::Namespace {
+            prefixes: prefixes.iter().copied().map(parse_prefix).collect::<Option<_>>()?,
+            shards: shards.parse().ok()?,
+            is_forced: true,
+            is_dry_run: false,
+        }),
         ["CANCEL"] => AdminRequest::Shards(Order::Cancel),
         ["ADOPT"] => AdminRequest::Shards(Order::Adopt),
         ["BALANCE"] => AdminRequest::Balance { dry_run: false },
@@ -216,6 +252,12 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
         ["STATUS"] => AdminRequest::ClusterStatus,
         _ => return None,
     })
+}
+
+/// Parses a database and a prefix, such as `0/cache:`. The word `3/` stands for all of database 3.
+fn parse_prefix(word: &str) -> Option<Prefix> {
+    let (db, text) = word.split_once('/')?;
+    Prefix::new(db.parse().ok()?, text).ok()
 }
 
 /// A member, and whether it has a vote.

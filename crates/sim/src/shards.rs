@@ -1,6 +1,7 @@
 //! Provides hash tags that place test keys in specific shards, and determines the database and slot
 //! of a key.
 
+use quorate_api::namespace::NamespaceId;
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_api::slot::slot;
 
@@ -18,13 +19,14 @@ pub fn tags(shards: u16) -> Vec<String> {
     tags_of(&ShardMap::even(shards))
 }
 
-/// For each shard of `map`, a hash tag of one of its slots.
+/// For each shard of the default namespace in `map`, a hash tag of one of its slots.
 pub fn tags_of(map: &ShardMap) -> Vec<String> {
     let tag = |shard| {
         let mut all = (0_u32..).map(|number| format!("{{t{number}}}"));
         all.find(|tag| map.shard_of(slot(tag.as_bytes())) == shard)
     };
-    map.iter().filter_map(|(shard, _)| tag(shard)).collect()
+    let owners = map.owners().iter().filter(|owner| owner.namespace == NamespaceId::DEFAULT);
+    owners.filter_map(|owner| tag(owner.shard)).collect()
 }
 
 /// The name of `key` in the database `db`. A history has no databases, so the name tells which.

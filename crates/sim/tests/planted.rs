@@ -83,6 +83,13 @@ const ELSEWHERE: &[Planted] = &[
     Planted::UnforkedIgnoresRemoval,
     Planted::ShardPromotesFirst,
     Planted::CoverageUnchecked,
+    Planted::OldVersionAccepted,
+    Planted::ScriptLeavesNamespace,
+    Planted::RemovalByShortestPrefix,
+    Planted::ScanTakesHighestCursor,
+    Planted::RetryOvertakesInNamespace,
+    Planted::EvictIgnoresCacheList,
+    Planted::RecoveryKeepsPrefixTwice,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

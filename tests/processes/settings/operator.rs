@@ -220,7 +220,7 @@ impl Operator {
     /// Restarts the members one by one as a release that supports a newer cluster format.
     fn upgrade(&mut self) {
         for node in 0..NODES {
-            let formats = ("QUORATE_TEST_FORMATS".to_owned(), "1-5".to_owned());
+            let formats = ("QUORATE_TEST_FORMATS".to_owned(), "1-6".to_owned());
             self.cluster.recipe_mut(node).variables = vec![formats];
         }
         for node in self.cluster.running() {

@@ -1,6 +1,7 @@
 //! Tests backups, the log archive and disaster recovery in sharded clusters. With four shards, the
 //! keys `b`, `bar`, `foo` and `a` belong to shards 1 to 4, respectively.
 
+mod namespaces;
 mod splits;
 
 use std::fs;

@@ -234,16 +234,17 @@ fn one_shard_may_fill_the_memory_of_the_machine_and_all_together_no_more() {
 }
 
 #[test]
-fn with_eviction_a_value_that_would_displace_its_whole_shard_is_refused_with_the_reason() {
-    let cluster = alone(&["--shards", "4", "--max-memory", "40mb"]);
+fn a_full_cache_stores_a_large_value_in_an_empty_shard() {
+    let cluster = alone(&["--shards", "4", "--max-memory", "32mb"]);
     cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
-    cluster.tell(0, &["SET", "bar", &"x".repeat(20 << 20)]);
-    cluster.tell(0, &["SET", "{one}fits", &"x".repeat(6 << 20)]);
-    let mut connection = crate::client::connect(cluster.addr(0)).unwrap();
-    let large = crate::client::command(&["SET", "{one}large", &"x".repeat(24 << 20)]);
-    let error = large.exec(&mut connection).unwrap_err().to_string();
-    assert!(error.contains("of 'maxmemory' that the other shards leave"), "{error}");
-    assert_eq!(cluster.ask::<usize>(0, &["STRLEN", "{one}fits"]), 6 << 20);
+    let page = "x".repeat(500_000);
+    for number in 0..80 {
+        cluster.tell(0, &["SET", &format!("{{b}}{number}"), &page]);
+    }
+    for (key, bytes) in [("{a}large", 4 << 20), ("{c}larger", 7 << 20)] {
+        cluster.tell(0, &["SET", key, &"x".repeat(bytes)]);
+        assert_eq!(cluster.ask::<usize>(0, &["STRLEN", key]), bytes);
+    }
 }
 
 #[test]

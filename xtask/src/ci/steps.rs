@@ -201,6 +201,12 @@ fn slow_tests(binary: &str, seed: Option<u32>) -> Result<Vec<Step>, Box<dyn Erro
          --only long_keys_of_each_type,an_inline_command,a_transaction_of_increments"
     );
     let bench = "cargo test --manifest-path bench/Cargo.toml --target-dir target/bench --locked";
+    let applications = [
+        "tests/growth/run --applications --engine memory",
+        "tests/growth/run --applications --engine disk",
+        "tests/growth/run --applications --engine memory --kills",
+        "tests/growth/run --applications --engine disk --kills",
+    ];
     let first_seed = SHARDED_SEEDS_FROM + u64::from(seed.unwrap_or(0));
     Ok(vec![
         Step::command("sim-unit", optimized::test("--no-fail-fast --lib --bin quorate-sim")),
@@ -208,6 +214,11 @@ fn slow_tests(binary: &str, seed: Option<u32>) -> Result<Vec<Step>, Box<dyn Erro
         Step::command("failpoints", optimized::test("-p quorate-app --lib failpoints::")),
         // This step compares CPU times, so it runs before the background steps start.
         Step::lines("limits", &[limits, &limits_with_shards]),
+        // This step needs idle cores too, because the programs would notice an election.
+        Step::lines("applications", &applications).requires(
+            "ruby -rsidekiq -ractive_support -e exit",
+            "no Sidekiq or no Active Support: .ci/run install --full",
+        ),
         Step::command(FIRST_IDLE, TestList::gate_processes().unlisted()),
         Step::command("guides", CommandLine::of(&["tests/guides/run", binary])),
         Step::lines("browser", &["tests/browser/run"]),

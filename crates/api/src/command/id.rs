@@ -584,6 +584,12 @@ pub enum CommandId {
     Evict = 652,
     /// KV.USED.
     KvUsed = 653,
+    /// CACHE.ADD.
+    CacheAdd = 685,
+    /// CACHE.REMOVE.
+    CacheRemove = 686,
+    /// CACHE.LIST.
+    CacheList = 687,
     /// VKV.RANGE.
     VkvRange = 660,
     /// VKV.PUT.

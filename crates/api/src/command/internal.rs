@@ -325,6 +325,28 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(1)", "Changes settings of eviction.", "name value [name value ...]"),
+    Spec::data(Id::CacheAdd, "CACHE.ADD", -3, Family::Internal, Format(5), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.5.0",
+            "O(N) where N is the number of prefixes.",
+            "Adds prefixes to the cache list, which limits eviction. Returns the new list.",
+            "database prefix [database prefix ...]",
+        ),
+    Spec::data(Id::CacheRemove, "CACHE.REMOVE", -4, Family::Internal, Format(5), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.5.0",
+            "O(N) where N is the number of prefixes.",
+            "Removes prefixes from the cache list. Only FORCE may leave the list empty.",
+            "<SAFE | FORCE> database prefix [database prefix ...]",
+        ),
+    Spec::data(Id::CacheList, "CACHE.LIST", 1, Family::Internal, Format(5), Cost::ByValues)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.5.0", "O(N) where N is the number of prefixes.", "Returns the cache list.", ""),
     Spec::data(Id::Evict, "EVICT", -3, Family::Internal, Format(3), Cost::ByArguments)
         .write()
         .keys(2, -1, 1)

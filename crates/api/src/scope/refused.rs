@@ -1,7 +1,8 @@
 //! Detects requests to an unsharded cluster that would be refused after sharding.
 
-use super::{Need, Rule, Scope, is_divided, is_of_import, rule};
+use super::{Need, Rule, is_divided, is_of_import, rule};
 use crate::command::{self, Keys};
+use crate::namespace::SLOTS_ONLY;
 use crate::{Args, CommandId as Id, Spec, Watch};
 
 /// Each member tells its names to all others once a second, so there are few, and they are short.
@@ -71,7 +72,9 @@ pub fn refuses_together<'a>(
     mut calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
     watches: &[Watch],
 ) -> bool {
-    Scope::of_all(calls.clone().filter(|(_, spec, _)| is_of_clients(spec)), watches).is_err()
+    SLOTS_ONLY
+        .scope_of_all(calls.clone().filter(|(_, spec, _)| is_of_clients(spec)), watches)
+        .is_err()
         && !calls.any(|(_, spec, _)| is_of_import(spec.id))
 }
 

@@ -1,5 +1,6 @@
 //! Tests the scope rules for single commands and for transactions.
 
+use super::errors::two_databases;
 use super::*;
 use crate::command::{self, Flags};
 use crate::{OwnedCall, Watch};
@@ -29,11 +30,11 @@ fn somebody_has_decided_how_each_command_works_with_shards() {
     }
 }
 
-fn call(db: u8, line: &str) -> OwnedCall {
+pub(super) fn call(db: u8, line: &str) -> OwnedCall {
     OwnedCall { db, ..OwnedCall::new(line.split(' ')).unwrap() }
 }
 
-fn text(reply: Reply) -> String {
+pub(super) fn text(reply: Reply) -> String {
     let Reply::Error(error) = reply else { panic!("{reply:?}") };
     error.spelled().into_owned()
 }

@@ -3,6 +3,7 @@
 use super::{ShardId, ShardStatus};
 use crate::Status;
 use crate::placement::Move;
+use crate::prefix::Prefix;
 use crate::status::MemberStatus;
 
 impl Status {
@@ -13,6 +14,10 @@ impl Status {
         let (mut all, count) = (Vec::new(), self.shards.len());
         if usize::from(layout.wanted_shards) > count {
             all.push(format!("the cluster has {count} of {} shards", layout.wanted_shards));
+        }
+        if !layout.wanted_prefixes.is_empty() {
+            let keys = Prefix::describe_all(&layout.wanted_prefixes);
+            all.push(format!("a split of {keys} is in progress"));
         }
         all.extend(layout.progress.as_ref().map(ToString::to_string));
         all.extend(self.begun_moves().map(ToString::to_string));
@@ -43,6 +48,18 @@ impl Status {
         }
         all.dedup();
         all
+    }
+
+    /// Names the namespace of `shard` in printable ASCII, such as `default` or `database 3`.
+    /// Returns `None` if the cluster is divided only by hash slots.
+    pub fn namespace_label(&self, shard: &ShardStatus) -> Option<String> {
+        if self.layout.as_ref()?.map.namespaces().is_slots_only() {
+            return None;
+        }
+        Some(match shard.prefixes.as_slice() {
+            [] => "default".to_owned(),
+            prefixes => Prefix::describe_all(prefixes),
+        })
     }
 
     /// Returns the replica moves in progress, excluding queued moves.

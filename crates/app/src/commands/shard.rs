@@ -2,7 +2,10 @@
 
 pub(crate) mod changes;
 mod consequences;
+mod namespaces;
 pub(crate) mod orders;
+pub(crate) mod plan;
+mod traffic;
 
 use std::io::Write;
 
@@ -66,7 +69,10 @@ fn lines(view: &Value) -> Vec<String> {
     let (shards, layout) = (|| items(&view["shards"]), &view["layout"]);
     let mut lines = vec!["no shards: one Raft group has all keys".to_owned()];
     if shards().next().is_some() {
-        lines = table::lines(&HEADINGS, &Vec::from_iter(shards().map(row)));
+        let mut headings = HEADINGS.to_vec();
+        headings
+            .extend(shards().any(|it| it["namespace_label"].is_string()).then_some("NAMESPACE"));
+        lines = table::lines(&headings, &Vec::from_iter(shards().map(row)));
         lines.push(String::new());
         lines.extend(machines(layout));
     }
@@ -118,5 +124,6 @@ fn row(shard: &Value) -> Vec<String> {
         names(false),
         shard["keys"].to_string(),
         size::rounded(shard["memory_bytes"].as_u64().unwrap_or_default()),
+        changes::plain(shard["namespace_label"].as_str().unwrap_or_default()),
     ]
 }

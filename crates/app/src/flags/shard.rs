@@ -1,7 +1,9 @@
 //! Defines the flags and help of `quorate shard`.
 
+use super::shard_plan::WATCH;
 use super::shared::{
-    ADDR, CONFIG, DRY_RUN, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
+    ADDR, CONFIG, DATABASE, DRY_RUN, OUTPUT, PASSWORD, PREFIX, TLS, TLS_CA, TLS_CERT, TLS_KEY,
+    TLS_NAME, USER, YES,
 };
 use super::table::{CommandTable, Family, Flag};
 
@@ -22,6 +24,14 @@ pub(super) const LIST: CommandTable = CommandTable {
 const NO_WAIT: Flag =
     Flag::switch("no-wait", "Start the operation without waiting for it to finish.")
         .on_command_line_only();
+
+const FORCE: Flag = Flag::switch(
+    "force",
+    "Override the safety checks. Split even if clients have sent requests that will then fail with \
+     CROSSSLOT. Except with --slots and --key, also split if keys must be evicted without a list \
+     of caches, or if the split aborts a running import.",
+)
+.on_command_line_only();
 
 const AFTER: &str = "You can connect to any member. The operation continues even if you interrupt \
     the command or a node restarts, and it is safe to run the command again.\n\n\
@@ -49,18 +59,15 @@ const fn options(flags: &'static [Flag]) -> Family {
 
 pub(super) const GROW: CommandTable = table(
     "shard grow",
-    "Repeatedly splits the largest shard in half until the cluster has NUMBER shards. Also \
-     converts an unsharded cluster. This cannot be undone",
+    "Spreads the keys of --prefix or --database, or else the default namespace, over NUMBER shards \
+     by hash slot. Also converts an unsharded cluster. This cannot be undone",
     &[
         options(&[
-            Flag::word("number", "NUMBER", "The target number of shards."),
-            Flag::switch(
-                "force",
-                "Override the safety checks. Split even if clients have sent cross-slot commands \
-                 (which will then fail with CROSSSLOT), if a full cache must evict keys for the \
-                 split, or if the split aborts a running import.",
-            )
-            .on_command_line_only(),
+            Flag::word("number", "NUMBER", "The target number of shards for the selected keys."),
+            PREFIX,
+            DATABASE,
+            WATCH,
+            FORCE,
             DRY_RUN,
             YES,
             NO_WAIT,
@@ -72,10 +79,12 @@ pub(super) const GROW: CommandTable = table(
 
 pub(super) const SPLIT: CommandTable = table(
     "shard split",
-    "Moves some hash slots of a shard into a new shard, for example to isolate a busy queue. This \
-     cannot be undone",
+    "Moves key prefixes, databases or hash slots into a new shard, for example to isolate a busy \
+     queue. This cannot be undone",
     &[
         options(&[
+            PREFIX,
+            DATABASE,
             Flag::value(
                 "slots",
                 "RANGES",
@@ -88,6 +97,8 @@ pub(super) const SPLIT: CommandTable = table(
                 "Move the slot of this key or {tag}, instead of specifying --slots.",
             )
             .on_command_line_only(),
+            WATCH,
+            FORCE,
             DRY_RUN,
             YES,
             NO_WAIT,

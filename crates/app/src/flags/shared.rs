@@ -10,6 +10,16 @@ pub(super) const OUTPUT: Flag =
 /// Confirms an irreversible command in advance.
 pub(super) const YES: Flag =
     Flag::switch("yes", "Do not ask for confirmation at a terminal.").on_command_line_only();
+/// Selects keys by prefix, together with [`DATABASE`].
+pub(super) const PREFIX: Flag =
+    Flag::repeated("prefix", "TEXT", "Select the keys that start with this text. Can be repeated.");
+/// Selects entire databases, or the database of [`PREFIX`].
+pub(super) const DATABASE: Flag = Flag::repeated(
+    "database",
+    "NUMBER",
+    "Select all keys of this database. Can be repeated. With --prefix, specifies the one database \
+     that contains the prefixes instead, which is 0 by default.",
+);
 /// Previews an irreversible command.
 pub(super) const DRY_RUN: Flag =
     Flag::switch("dry-run", "Show the consequences without changing anything.")

@@ -47,7 +47,7 @@ pub(crate) struct Flag {
     pub(crate) default: &'static str,
     /// True for a word without a default that may be left out.
     pub(crate) is_optional: bool,
-    /// True for a word that may be repeated.
+    /// True if it may be repeated, and [`REST_SEPARATOR`] separates the values.
     pub(crate) is_many: bool,
     /// True for all the words after `--`.
     pub(crate) is_rest: bool,
@@ -93,6 +93,15 @@ impl Flag {
 
     pub(super) const fn word(name: &'static str, value: &'static str, help: &'static str) -> Self {
         Self::new(ValueKind::Word, name, value, help).on_command_line_only()
+    }
+
+    /// A flag that may be repeated. Unlike the items of a list, its values may contain commas.
+    pub(super) const fn repeated(
+        name: &'static str,
+        value: &'static str,
+        help: &'static str,
+    ) -> Self {
+        Self { is_many: true, ..Self::list(name, value, help).on_command_line_only() }
     }
 
     /// All the words after `--`.

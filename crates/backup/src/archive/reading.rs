@@ -15,8 +15,8 @@ use crate::{Destination, File, Name};
 
 /// The header of a backup has far fewer bytes.
 const HEADER_BYTES_MAX: u64 = 4096;
-/// The same with shards, whose slots may be scattered.
-const TABLE_BYTES_MAX: u64 = 64 * 1024;
+/// The same with shards, whose slots may be scattered, and with the prefixes of namespaces.
+const TABLE_BYTES_MAX: u64 = 256 * 1024;
 /// A target may be between the parts of a backup, so that some groups need the one before.
 const OPEN_MAX: usize = 2;
 

@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use quorate_api::backup::archive::Point;
-use quorate_api::shards::{ShardId, ShardMap, Slots};
+use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots};
 use quorate_offline::archive::planted::{self, Planted};
 use quorate_offline::archive::{LogEntry, Replay, logged};
 use quorate_offline::backup::Header;
@@ -39,23 +39,26 @@ pub struct Built {
     pub end: Point,
     /// The slots that it serves.
     pub slots: Slots,
+    /// The record of a shard's keys, or `None` for the root group.
+    pub owner: Option<Ownership>,
 }
 
-/// The rebuilt states of all groups of a cluster. Each slot belongs to exactly one group.
+/// The rebuilt states of all groups of a cluster. Each key belongs to exactly one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BuiltCluster {
     /// The root group.
     pub root: Built,
     /// The other groups, shard 1 first.
     pub shards: Vec<Built>,
-    /// The slots of each shard.
+    /// The namespace and the slots of each shard.
     pub map: ShardMap,
 }
 
 impl BuiltCluster {
-    /// Returns `None` unless each slot has exactly one owner.
+    /// Returns `None` unless each key has exactly one owner.
     fn new(root: Built, shards: Vec<Built>) -> Option<Self> {
-        let map = ShardMap::new(shards.iter().map(|it| it.slots.clone()).collect())?;
+        let owners = shards.iter().map(|it| it.owner.clone()).collect::<Option<_>>()?;
+        let map = ShardMap::of_owners(owners)?;
         let root_has_slots = root.slots.count() > 0;
         (root_has_slots == shards.is_empty()).then_some(Self { root, shards, map })
     }
@@ -119,7 +122,7 @@ pub fn state_at(
         all.push(built.map_err(|error| with_times(error.in_group(group)))?);
     }
     let root = all.remove(0);
-    let cause = "the restore target is in the middle of a shard split, when not every slot has \
+    let cause = "the restore target is in the middle of a shard split, when not every key has \
                  exactly one owner";
     BuiltCluster::new(root, all)
         .ok_or_else(|| with_times(ArchiveError::Unreachable(cause.to_owned())))
@@ -194,7 +197,8 @@ fn build(
             forks.note(&start, replay);
         }
         if is_there && taken.is_none() {
-            taken = Some((header, replay.keyspace().digest(), replay.slots()));
+            let owner = replay.ownership().cloned();
+            taken = Some((header, replay.keyspace().digest(), replay.slots(), owner));
             take(replay).map_err(|it| {
                 ArchiveError::Failed(format!("can't store the replayed state: {it}"))
             })?;
@@ -205,10 +209,10 @@ fn build(
     for file in &way.files {
         replay_file(destination, file, &mut replay, &mut look)?;
     }
-    let (header, digest, slots) =
+    let (header, digest, slots, owner) =
         taken.expect("the end of the way is the last state that is taken");
     let (backup, entries) = (start.backup.name, header.index.0 - from.index);
-    Ok(Built { header, digest, backup, entries, end, slots })
+    Ok(Built { header, digest, backup, entries, end, slots, owner })
 }
 
 /// Finds the files for a target by their names, before anything long is read.

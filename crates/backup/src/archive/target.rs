@@ -6,20 +6,23 @@
 //! special handling: they reach several shards at different times, and must be undone in all of
 //! those shards.
 
+use std::collections::BTreeSet;
+
 use quorate_api::CommandId as Id;
 use quorate_api::backup::archive::Point;
+use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
-use quorate_offline::archive::logged::{self, Within};
+use quorate_offline::archive::logged::{self, Logged, Within};
 
 use super::{ArchiveError, Entries, Found, Group};
 use crate::Destination;
 
 /// The parts of one flush are at most so far apart, by the clocks of their leaders.
 const FLUSH_APART_MS: u64 = 10_000;
-/// Deletions are too common to be told apart. So only one of the same millisecond counts as a part,
-/// and one that is up to this much earlier gets a warning.
-const DELETION_APART_MS: u64 = 100;
+/// Writes of named keys are too common to be told apart. So only one of the same millisecond counts
+/// as a part, and one that is up to this much earlier gets a warning.
+const WRITE_APART_MS: u64 = 100;
 
 /// The state that is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,25 +118,55 @@ impl Aim {
     }
 }
 
-/// A write that the router may have sent to other shards, too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A write that the router may have sent to other shards, too, with the write's database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Divided {
-    Deletion,
-    Flush,
+    FlushAll,
+    FlushDatabase(u8),
+    Deletion(u8),
+    /// MSET, or a transaction of simple writes. The log does not show whether the keys were cache
+    /// keys, so every such write in a spread namespace counts.
+    CacheWrite(u8),
 }
 
-/// True if `entry` has such a write. One of a later version is reported when it is replayed.
-fn has(entry: &LogEntry, wanted: Divided) -> bool {
-    let mut has = false;
-    let read = logged::each_write(entry, &mut |write| {
-        let kind = match (write.spec.id, write.db) {
-            (Id::Flushall, _) | (Id::Flushdb, 0) => Divided::Flush,
-            (Id::Del | Id::Unlink, 0) => Divided::Deletion,
-            _ => return,
-        };
-        has |= kind == wanted && write.within == Within::Nothing;
-    });
-    read.is_ok() && has
+impl Divided {
+    fn of(write: &Logged<'_>) -> Option<Self> {
+        let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
+        let has_database = matches!(write.scope, Some(Scope::Whole | Scope::Databases));
+        match (write.within, write.spec.id) {
+            (Within::Nothing, Id::Flushall) => Some(Self::FlushAll),
+            (Within::Nothing, Id::Flushdb) if !has_database => Some(Self::FlushDatabase(write.db)),
+            (Within::Nothing, Id::Del | Id::Unlink) => Some(Self::Deletion(write.db)),
+            (Within::Nothing | Within::Transaction, Id::Mset)
+            | (
+                Within::Transaction,
+                Id::Set | Id::Setex | Id::Psetex | Id::Del | Id::Unlink | Id::Expire | Id::Pexpire,
+            ) if is_spread => Some(Self::CacheWrite(write.db)),
+            _ => None,
+        }
+    }
+
+    fn is_flush(self) -> bool {
+        matches!(self, Self::FlushAll | Self::FlushDatabase(_))
+    }
+}
+
+/// Returns the kinds of divided writes in `entry`. An entry of a later version has none, and is
+/// reported when it is replayed.
+fn divided_writes(entry: &LogEntry) -> BTreeSet<Divided> {
+    let mut kinds = BTreeSet::new();
+    let read = logged::each_write(entry, &mut |write| kinds.extend(Divided::of(&write)));
+    if read.is_ok() { kinds } else { BTreeSet::new() }
+}
+
+fn missing_flush(shard: ShardId) -> String {
+    format!(
+        "shard {shard} has no flush within {} s of the selected FLUSHALL or FLUSHDB, so the shard \
+         is restored to the time of the selected entry. This is expected if the shard stores only \
+         other databases. If `backup log` shows an earlier flush in this shard, that flush is not \
+         undone",
+        FLUSH_APART_MS / 1000
+    )
 }
 
 fn around(
@@ -160,26 +193,20 @@ fn around(
             }
         }
     };
-    let divided = [Divided::Flush, Divided::Deletion].into_iter().find(|kind| has(&entry, *kind));
+    let mut divided = divided_writes(&entry);
+    let is_flush = divided.iter().any(|kind| kind.is_flush());
+    divided.retain(|kind| kind.is_flush() == is_flush);
     let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for group in groups {
         let its = group.shard;
-        let kind = divided.filter(|_| its != shard && its != ShardId::ROOT);
-        let part = kind.map(|kind| nearest(destination, group, kind, at_ms)).transpose()?.flatten();
-        if kind == Some(Divided::Flush) && part.is_none() {
-            let warning = format!(
-                "shard {its} has no flush within {} s of the selected FLUSHALL or FLUSHDB, so the \
-                 shard is restored to the time of the selected entry. If `backup log` shows an \
-                 earlier flush in this shard, that flush is not undone",
-                FLUSH_APART_MS / 1000
-            );
-            warnings.push((its, warning));
+        let may_have_part = !divided.is_empty() && its != shard && its != ShardId::ROOT;
+        let part = if may_have_part { nearest(destination, group, &divided, at_ms)? } else { None };
+        if may_have_part && is_flush && part.is_none() {
+            warnings.push((its, missing_flush(its)));
         }
         targets.push(match part {
             _ if its == shard => Target::Before(index),
-            Some(part) if kind == Some(Divided::Flush) || part.at_ms == at_ms => {
-                Target::Before(part.index)
-            }
+            Some(part) if is_flush || part.at_ms == at_ms => Target::Before(part.index),
             part => {
                 earlier.extend(part.map(|part| (part.at_ms, its, part.index)));
                 Target::Until(at_ms)
@@ -188,7 +215,7 @@ fn around(
     }
     if let Some((first_ms, shard, index)) = earlier.into_iter().min() {
         tracing::warn!(
-            "warning: the deletion in entry {shard}:{index} is {} ms earlier, and is not undone. \
+            "warning: the write in entry {shard}:{index} is {} ms earlier, and is not undone. \
              If it is a part of the same command, name that entry instead",
             at_ms - first_ms
         );
@@ -196,16 +223,17 @@ fn around(
     Ok(Aim { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
-/// The entry of `group` with such a write that is nearest to `at_ms`. A deletion is not later.
+/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a flush can be later.
 fn nearest(
     destination: &dyn Destination,
     group: &Group,
-    kind: Divided,
+    kinds: &BTreeSet<Divided>,
     at_ms: u64,
 ) -> Result<Option<Point>, ArchiveError> {
-    let (before_ms, after_ms) = match kind {
-        Divided::Flush => (FLUSH_APART_MS, FLUSH_APART_MS),
-        Divided::Deletion => (DELETION_APART_MS, 0),
+    let (before_ms, after_ms) = if kinds.iter().any(|kind| kind.is_flush()) {
+        (FLUSH_APART_MS, FLUSH_APART_MS)
+    } else {
+        (WRITE_APART_MS, 0)
     };
     let mut entries = Entries::since(destination, group, at_ms.saturating_sub(before_ms));
     let mut nearest = None::<Point>;
@@ -216,9 +244,38 @@ fn nearest(
         if point.at_ms > at_ms && (distance_ms > after_ms || !is_nearer) {
             break;
         }
-        if is_nearer && has(&entry, kind) {
+        if is_nearer && !divided_writes(&entry).is_disjoint(kinds) {
             nearest = Some(point);
         }
     }
     Ok(nearest)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::{OwnedArgs, command};
+
+    use super::*;
+
+    #[test]
+    fn divided_writes_are_recognized_in_every_database() {
+        let shard = Scope::Shard { slots: 9 };
+        for (name, within, scope, expected) in [
+            ("FLUSHALL", Within::Nothing, shard, Some(Divided::FlushAll)),
+            ("FLUSHDB", Within::Nothing, shard, Some(Divided::FlushDatabase(3))),
+            ("FLUSHDB", Within::Nothing, Scope::Databases, None),
+            ("FLUSHDB", Within::Nothing, Scope::Whole, None),
+            ("DEL", Within::Nothing, Scope::Whole, Some(Divided::Deletion(3))),
+            ("DEL", Within::Script, Scope::slot(1), None),
+            ("MSET", Within::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("MSET", Within::Nothing, Scope::Whole, None),
+            ("SET", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("SET", Within::Nothing, Scope::slot(1), None),
+        ] {
+            let words = OwnedArgs::new([name]);
+            let spec = command::lookup(name.as_bytes()).unwrap();
+            let write = Logged { db: 3, spec, args: words.as_args(), within, scope: Some(scope) };
+            assert_eq!(Divided::of(&write), expected, "{write:?}");
+        }
+    }
 }

@@ -105,6 +105,9 @@ pub struct Report {
     pub alarms: Vec<ReportedAlarm>,
     /// It has keys that the policy allows to evict.
     pub can_evict: bool,
+    /// The number of clients in blocking commands, if no cache list protects their queues from
+    /// eviction. Only INFO has this number.
+    pub unprotected_workers: u64,
     /// Why its disk takes no writes; empty if it does.
     pub read_only: String,
     /// What it waits for while it is in no cluster.
@@ -188,6 +191,7 @@ impl Report {
             leader_addr: leader.map(|leader| leader.addr.clone()).unwrap_or_default(),
             alarms: status.alarms.iter().map(ReportedAlarm::of).collect(),
             can_evict: status.can_evict(),
+            unprotected_workers: 0,
             read_only: text(&status.read_only),
             waits_for: text(&status.waits_for),
             stopped: text(&status.stopped),
@@ -289,6 +293,7 @@ impl Report {
                 _ => {}
             }
         }
+        report.unprotected_workers = super::eviction::unprotected_workers(text);
         report.shards = Shard::parse_all(text, &report.id)?;
         (!report.role.is_empty()).then_some(report)
     }

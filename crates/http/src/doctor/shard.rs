@@ -15,6 +15,8 @@ pub struct Shard {
     pub shard: ShardId,
     /// Its slots, as in `0-4095`.
     pub slots: String,
+    /// Names its namespace, as in `database 3`, if the cluster has namespaces.
+    pub namespace_label: Option<String>,
     /// Its keys.
     pub keys: u64,
     /// The size of its data: in memory, or with the disk engine in its files.
@@ -41,6 +43,7 @@ impl Shard {
         Self {
             shard: *shard,
             slots: slots.to_string(),
+            namespace_label: root.namespace_label(status),
             keys: known.keys(),
             data_bytes: known.data_bytes(),
             disk_bytes: known.disk_bytes(),
@@ -74,6 +77,7 @@ impl Shard {
         for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
             match name {
                 "slots" => value.clone_into(&mut shard.slots),
+                "namespace_label" => shard.namespace_label = Some(value.to_owned()),
                 "keys" => shard.keys = value.parse().ok()?,
                 "data_bytes" => shard.data_bytes = value.parse().ok()?,
                 "disk_bytes" => shard.disk_bytes = value.parse().ok()?,

@@ -161,7 +161,14 @@ fn outlier(amounts: &[(ShardId, u64)], notable: u64) -> Option<(ShardId, u64, u6
     (most >= notable && most > UNEVEN * average).then_some((shard, most, average))
 }
 
-fn why_uneven(shard: ShardId) -> String {
+fn why_uneven(shard: ShardId, best: &[&Shard]) -> String {
+    let found = best.iter().find(|it| it.shard == shard);
+    if let Some(label) = found.and_then(|it| it.namespace_label.as_ref()) {
+        return format!(
+            "Applications often differ in size and load. `quorate shard plan` shows whether this \
+             shard's namespace ({label}) can be divided. Splits can't be undone"
+        );
+    }
     let databases = if shard == ShardId::FIRST { ", and so do databases 1 to 15" } else { "" };
     format!(
         "`quorate shard split --key KEY --dry-run` previews a separate shard for the slot of one \
@@ -175,7 +182,7 @@ fn sizes(best: &[&Shard]) -> Option<Finding> {
     let (shard, most, average) = outlier(&amounts, NOTABLE_BYTES)?;
     let [most, average] = [most, average].map(size::rounded);
     let found = format!("shard {shard} stores {most}, the other shards {average} on average");
-    let advice = format!("{}. `quorate keys --largest` shows large keys", why_uneven(shard));
+    let advice = format!("{}. `quorate keys --largest` shows large keys", why_uneven(shard, best));
     Some(Finding::new("shard sizes", State::Advice, found, advice))
 }
 
@@ -214,7 +221,7 @@ fn load(best: &[&Shard], answered: &[&Report]) -> Option<Finding> {
     );
     let advice = format!(
         "a shard uses one core. `quorate keys --hottest` shows the busiest keys. {}",
-        why_uneven(shard)
+        why_uneven(shard, best)
     );
     Some(Finding::new("shard load", State::Advice, found, advice))
 }

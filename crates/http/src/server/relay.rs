@@ -121,7 +121,7 @@ async fn answer(Through(client): Through, request: Request) -> Result<Response, 
 }
 
 /// The client, and its request in HTTP/1.0, whose answer ends with the connection.
-fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
+pub(crate) fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
     let peer = head.extensions.get::<Arc<Peer>>().and_then(|it| serde_json::to_vec(&**it).ok());
     let peer = peer.ok_or_else(Problem::unexpected_reply)?;
     let length = u16::try_from(peer.len()).map_err(|_| Problem::unexpected_reply())?;
@@ -138,7 +138,11 @@ fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
     Ok(bytes)
 }
 
-async fn pass_on(client: &Client, name: &str, request: &[u8]) -> Result<Response, Problem> {
+pub(crate) async fn pass_on(
+    client: &Client,
+    name: &str,
+    request: &[u8],
+) -> Result<Response, Problem> {
     let unreached = |why: &str| {
         let detail =
             format!("Nothing was changed: forwarding the request to {name} failed: {why}.");

@@ -202,6 +202,11 @@ fn orders_about_shards_reach_the_node_and_wrong_ones_do_not() {
         ("grow", r#"{"shards":129}"#, false),
         ("split", r#"{"slots":"9-1"}"#, false),
         ("adopt", "", false),
+        ("grow", r#"{"shards":2,"prefixes":[]}"#, false),
+        ("split", r#"{"prefixes":[{}]}"#, false),
+        ("split", r#"{"prefixes":[{"database":16}]}"#, false),
+        ("split", r#"{"slots":"7","prefixes":[{"database":3}]}"#, false),
+        ("split?dry_run=true", r#"{"prefixes":[{"database":3}]}"#, true),
         ("grow", r#"{"shards":4,"force":true}"#, true),
         ("split", r#"{"slots":"7"}"#, true),
         ("cancel", "", true),
@@ -211,6 +216,8 @@ fn orders_about_shards_reach_the_node_and_wrong_ones_do_not() {
         assert_eq!(answer.status, if is_right { 204 } else { 400 }, "{path} {body}");
     }
     let grow = Order::Grow { shards: 4, is_forced: true };
-    let orders = [grow, Order::Split("7".parse().unwrap()), Order::Cancel, Order::Adopt];
+    let prefixes = vec![quorate_api::prefix::Prefix::new(3, "").unwrap()];
+    let check = Order::Namespace { prefixes, shards: 1, is_forced: false, is_dry_run: true };
+    let orders = [check, grow, Order::Split("7".parse().unwrap()), Order::Cancel, Order::Adopt];
     assert_eq!(world.node.administered, orders.map(AdminRequest::Shards));
 }

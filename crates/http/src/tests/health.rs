@@ -131,6 +131,32 @@ fn a_shard_without_a_leader_on_other_machines_keeps_no_client_from_the_rest() {
 }
 
 #[test]
+fn readiness_reads_a_key_in_the_namespace_that_has_a_leader() {
+    use quorate_api::prefix::Prefix;
+    use quorate_api::shards::{Ownership, ShardMap};
+
+    let map = ShardMap::even(1);
+    let map = map.after(&map.plan_namespace(&[Prefix::new(0, "q:").unwrap()]).unwrap()).unwrap();
+    let shard = |(owner, leader): (&Ownership, u64)| ShardStatus {
+        shard: owner.shard,
+        slots: Slots::all(),
+        namespace: owner.namespace,
+        prefixes: owner.namespaces.prefixes_of(owner.namespace),
+        known: Status { leader, ..Status::default() }.into(),
+        wanted: Wanted::Nothing,
+        ..ShardStatus::default()
+    };
+    let mut world = World::new();
+    world.node.status.shards = map.owners().iter().zip([0, 1]).map(shard).collect();
+    let placement = vec![vec!["other".to_owned()]; 2];
+    world.node.status.layout =
+        Some(LayoutStatus { map: map.into(), placement, ..LayoutStatus::default() });
+    world.node.reply = Some(Reply::Int(0));
+    assert_eq!(world.get("GET /readyz").status, 200);
+    assert!(world.node.calls[0].starts_with("EXISTS q:"), "{:?}", world.node.calls);
+}
+
+#[test]
 fn readyz_says_on_request_what_it_found() {
     let mut world = World::new();
     assert_eq!(world.get("GET /readyz").exact(), (200, "ok\n"));

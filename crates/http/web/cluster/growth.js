@@ -42,7 +42,7 @@ function SplitItem({ layout }) {
       <b>${what}</b>
       <span>${STEPS.map(step)}</span>
       <span>${progress?.learners.map((it) => learnerBadge(it, layout))}</span>
-      <span class="muted">${split ? `Slots ${split.slots}` : sentence(progress?.text ?? now)}.</span>
+      <span class="muted">${split ? sentence(split.namespace_label ?? `slots ${split.slots}`) : sentence(progress?.text ?? now)}.</span>
     </li>`;
 }
 

@@ -81,7 +81,8 @@ function rowsOf({ shards = [], layout, alarms: raised }, machines, views) {
     const leading = all.filter((it) => it.role === "leader").sort((a, b) => b.term - a.term);
     const best = [...leading, here, ...all].find((it) => it.members.length > 0) ?? here;
     // The others were asked longer ago, perhaps before a split or a move.
-    const view = { ...best, slots: here.slots, placement: here.placement };
+    const { slots, placement, namespace_label } = here;
+    const view = { ...best, slots, placement, namespace_label };
     const alarms = raised.filter((it) => it.shards?.includes(here.shard)).map((it) => it.kind);
     if (!isLed(view) && !alarms.includes("no-leader")) alarms.unshift("no-leader");
     const moves = layout?.moves.filter((it) => it.begun && it.shard === here.shard) ?? [];
@@ -92,7 +93,9 @@ function rowsOf({ shards = [], layout, alarms: raised }, machines, views) {
   const cell = (/** @type {Member} */ { id, alive }) =>
     split.machines.includes(id) ? (alive ? CELLS.arrives : CELLS.down) : null;
   const slots = split.slots.split(",").map((it) => it.split("-").map(Number));
-  const view = /** @type {Shard} */ ({ shard: split.child, slots });
+  const parent = shards.find((it) => it.shard === split.parent);
+  const namespace_label = split.namespace_label ?? parent?.namespace_label;
+  const view = /** @type {Shard} */ ({ shard: split.child, slots, namespace_label });
   const origin = `from ${groupName(split.parent)}`;
   return [...rows, { view, cells: machines.map(cell), alarms: [], origin }];
 }
@@ -117,9 +120,16 @@ function marked({ text, mark, tone, about }, id) {
  * A narrow window has no room for a column of each machine, so there a row lists its own.
  *
  * @param {Member[]} machines
+ * @param {Row[]} rows
  * @returns {import("../parts.js").Column<Row>[]}
  */
-function columnsOf(machines) {
+function columnsOf(machines, rows) {
+  const namespace = {
+    title: "Namespace",
+    kind: "slots optional",
+    cell: (/** @type {Row} */ { view }) =>
+      html`<div title=${view.namespace_label}>${view.namespace_label ?? "default"}</div>`,
+  };
   const hasWords = machines.length <= WORDS_MAX;
   const inWords = (/** @type {Cell} */ { tone, about, text }) =>
     html`<span class="badge ${tone}" title=${about}>${text}</span>`;
@@ -132,6 +142,7 @@ function columnsOf(machines) {
         <b>${view.shard}</b>${alarms.map((it) => html` <span class="badge bad">${it}</span>`)}
         ${origin && html` <span class="muted">${origin}</span>`}`,
     },
+    ...(rows.some((it) => it.view.namespace_label) ? [namespace] : []),
     {
       title: "Slots",
       kind: "slots optional",
@@ -196,7 +207,7 @@ export class Shards extends Component {
     );
     const head = (/** @type {{title: string, kind?: string}} */ { title, kind }) =>
       html`<th scope="col" class=${kind}><span>${title}</span></th>`;
-    const grid = table(shown, columnsOf(machines), (it) => it.view.shard, head);
+    const grid = table(shown, columnsOf(machines, rows), (it) => it.view.shard, head);
     const all = node.shards?.length ?? 0;
     return html`
       <${Card} title="Shards" tools=${tools}>

@@ -67,7 +67,7 @@ export function askRename(db, facts, done) {
       ifZero: "A key with this name already exists.",
     }).catch((error) => {
       const why =
-        "In a sharded cluster, the old and new names must hash to the same slot. Use the same {tag} in both.";
+        "In a sharded cluster, the old and new names must hash to the same slot, unless their namespace is whole. Keep the namespace's prefix, and use the same {tag} in both.";
       throw error.message.includes("CROSSSLOT") ? new Error(`Nothing was changed. ${why}`) : error;
     });
     done(key);

@@ -18,7 +18,7 @@ use crate::chains::{Chain, Chains};
 use crate::clock::Clock;
 use crate::job::random_step;
 use crate::record::Record;
-use crate::routes::{OWN_PREFIX, Route, Routes};
+use crate::routes::{Route, Routes};
 use crate::sink::{Pieces, Sink};
 use crate::survey::Findings;
 use crate::target::{self, END, Target};
@@ -30,10 +30,6 @@ const SMALL_ELEMENTS_MAX: usize = 2 * Fill::ELEMENTS_MAX;
 const SMALL_BYTES_MAX: usize = BYTES_TARGET / 2;
 /// The temporary key expires so long after its last piece, in case this process is killed.
 const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
-
-fn temporary_name(run: u64, route: &Route) -> Vec<u8> {
-    format!("{OWN_PREFIX}{run:016x}{}", route.tag).into_bytes()
-}
 
 /// Encoded commands.
 #[derive(Default)]
@@ -96,7 +92,7 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
 /// Fails for a user whose patterns leave out the temporary keys. Such a one could write some keys,
 /// but never end the import, which would then keep those of other sources from beginning.
 pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
-    let name = temporary_name(0, &Route::default());
+    let name = Route::default().temporary_name(0, 0);
     target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
         Value::Error(why) if why.starts_with("NOPERM") => Err(Halt::Failed(format!(
             "{why}: an import also writes temporary keys named quorate-import:*, so its user \
@@ -115,9 +111,9 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
         let status = target::status(connection, route)?;
         let Some(record) = status.record.filter(|record| record.run == run) else { continue };
         let mut commands = Commands::default();
-        for db in route.databases.clone() {
+        for &db in &route.databases {
             commands.put(&[b"SELECT", db.to_string().as_bytes()]);
-            commands.put(&[b"DEL", &temporary_name(run, route)]);
+            commands.put(&[b"DEL", &route.temporary_name(run, db)]);
         }
         if routes.is_first(route) {
             commands.put(END);
@@ -134,7 +130,10 @@ fn end(connection: &mut Connection, run: u64) -> Outcome<()> {
 /// True if `key` exists. The next block then runs only if nothing changes or removes it.
 fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
     connection.demand(&["SELECT", db])?;
-    connection.demand(&["WATCH", &String::from_utf8_lossy(key)])?;
+    // The key begins with the prefix of its namespace, which can contain any bytes.
+    if let Value::Error(why) = connection.call(&[b"WATCH", key])? {
+        return Err(Halt::Failed(format!("{} refuses WATCH: {why}", connection.addr)));
+    }
     Ok(connection.call(&[b"EXISTS", key])? == Value::Int(1))
 }
 
@@ -209,7 +208,7 @@ impl Restoring {
         }
         // One attempt: the cluster may be the reason for giving up.
         if let Err(why) = self.target.connection().and_then(|it| end(it, self.run)) {
-            let name = temporary_name(self.run, self.routes.root());
+            let name = self.routes.root().temporary_name(self.run, self.db);
             let (key, time) = (String::from_utf8_lossy(&name), OUTAGE_MAX.as_secs());
             text += &format!(
                 "\nThe cleanup failed. If the temporary key {key} still exists, it expires within \
@@ -228,7 +227,7 @@ impl Restoring {
         commands: &Commands,
         growing: Option<&Key>,
     ) -> Outcome<Vec<Value>> {
-        let (db, temporary) = (self.db.to_string(), temporary_name(self.run, route));
+        let (db, temporary) = (self.db.to_string(), route.temporary_name(self.run, self.db));
         let Chain { step, record } = self.chains.at(route);
         let previous = *step;
         let head = target::head([previous, previous + 1], record, false);
@@ -315,7 +314,7 @@ impl Restoring {
 
     /// The name under which `key` grows.
     fn temporary(&self, key: &Key) -> Vec<u8> {
-        temporary_name(self.run, self.routes.of_key(key.db, &key.name))
+        self.routes.of_key(key.db, &key.name).temporary_name(self.run, key.db)
     }
 
     /// Gives the temporary key the name of `key`. Returns the place of the deciding command.

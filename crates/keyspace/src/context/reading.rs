@@ -109,6 +109,22 @@ impl<'a> Reading<'a> {
         positions: Range<u64>,
         mut visitor: impl FnMut(usize, u64, &[u8]) -> Result<ControlFlow<()>, EngineError>,
     ) -> Result<(), EngineError> {
+        self.visit_slots_unfiltered(positions, |bytes, position, key| {
+            if self.owns(key) {
+                visitor(bytes, position, key)
+            } else {
+                Ok(ControlFlow::Continue(()))
+            }
+        })
+    }
+
+    /// Like [`Reading::visit_slots`], but skips only foreign slots. `visitor` also gets the keys of
+    /// other namespaces, and can therefore limit how many of them are read.
+    pub(crate) fn visit_slots_unfiltered(
+        &self,
+        positions: Range<u64>,
+        mut visitor: impl FnMut(usize, u64, &[u8]) -> Result<ControlFlow<()>, EngineError>,
+    ) -> Result<(), EngineError> {
         let (physical, mut flow) = (self.row().physical, Ok(ControlFlow::Continue(())));
         for own in self.databases.own_positions(self.db, positions) {
             let [from, to] = [own.start, own.end].map(|it| space::slot(physical, it, b""));

@@ -44,9 +44,9 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let second = integer(args.at(2)).ok_or_else(|| Reply::err("invalid second DB index"))?;
     let (first, second) = (in_range(first)?, in_range(second)?);
     if first != second {
-        // What a split has counted belongs to the keys of database 0.
-        if first.min(second) == 0 && on.store.system.databases.get().is_in_split() {
-            return Ok(Reply::err("database 0 can't be swapped during a split"));
+        let databases = on.store.system.databases.get();
+        if let Some(db) = [first, second].into_iter().find(|db| !databases.can_swap(*db)) {
+            return Ok(Reply::err(format!("database {db} can't be swapped during a split")));
         }
         note(on, CommandId::Swapdb, [first, second]);
         on.store.system.databases.change().swap(first, second, on.revision);

@@ -18,6 +18,8 @@ use quorate_engine::EngineError;
 
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
+use crate::layout::key_set::KeyRanges;
+use crate::layout::record::Record;
 use crate::layout::slot::{HASH_BITS, SLOTS};
 use crate::layout::space;
 use crate::store::chance::Chance;
@@ -40,10 +42,16 @@ const SLOTS_WEIGHED_MAX: usize = 32;
 const SAMPLE_KEYS: u64 = 64;
 /// How often an expired key may be drawn before any live key is taken instead.
 const EXPIRED_MAX: u32 = 16;
+/// How many index records are searched for an own key among the keys of other namespaces.
+const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
 pub(crate) fn randomkey(on: &Reading<'_>) -> Outcome {
     let mut draw = Draw { on, chance: Chance::new(on.random()) };
+    if let Some(ranges) = on.databases.own_ranges(on.db) {
+        let key = draw.among_foreign(ranges)?;
+        return Ok(key.map_or(Reply::Nil, |key| Reply::Bulk(key.into())));
+    }
     for _ in 0..EXPIRED_MAX {
         let Some(key) = draw.key()? else { break };
         if on.peek(&key)?.is_some() {
@@ -97,6 +105,62 @@ impl Draw<'_, '_> {
         self.chance.below(bound)
     }
 
+    /// Returns a live key while a split has left keys of other namespaces in the database. These
+    /// keys can outnumber the own keys by millions, so bounded work takes priority over fairness.
+    fn among_foreign(&mut self, ranges: KeyRanges<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+        let on = self.on;
+        if on.row().keys == 0 {
+            return Ok(None);
+        }
+        let (middle, mut left, mut sample) =
+            (self.below(ALL.to), WINDOW_KEYS, KeySample::default());
+        for positions in [middle..ALL.to, 0..middle] {
+            on.visit_slots_unfiltered(positions, |_, _, key| {
+                if left == 0 {
+                    return Ok(ControlFlow::Break(()));
+                }
+                left -= 1;
+                if on.owns(key) {
+                    self.offer(&mut sample, key);
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        if sample.count > 0 && on.peek(&sample.one)?.is_some() {
+            return Ok(Some(sample.one));
+        }
+        self.of_ranges(ranges)
+    }
+
+    /// Returns one of the first live keys in `ranges`.
+    fn of_ranges(&mut self, ranges: KeyRanges<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+        let (on, mut sample) = (self.on, KeySample::default());
+        for range in ranges {
+            let (from, to) = space::meta_range(on.row().physical, range.start, range.end);
+            let mut outcome = Ok(());
+            on.reader.visit(from.as_slice(), &to, &mut |meta, value| {
+                outcome = space::user_key_of_meta(meta).and_then(|key| {
+                    if on.owns(key) && on.visible(&Record::decode(value.lend())?) {
+                        self.offer(&mut sample, key);
+                    }
+                    Ok(())
+                });
+                let continues = outcome.is_ok() && sample.count < FEW_KEYS;
+                if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            outcome?;
+        }
+        Ok((sample.count > 0).then_some(sample.one))
+    }
+
+    /// Adds `key` to a reservoir sample of one key.
+    fn offer(&mut self, sample: &mut KeySample, key: &[u8]) {
+        sample.count += 1;
+        if self.below(sample.count) == 0 {
+            key.clone_into(&mut sample.one);
+        }
+    }
+
     /// A random key, expired or not; `None` when there is none.
     fn key(&mut self) -> Result<Option<Vec<u8>>, EngineError> {
         let keys = self.on.row().keys;
@@ -129,12 +193,8 @@ impl Draw<'_, '_> {
     fn visit(&mut self, span: Span, most: u64) -> Result<KeySample, EngineError> {
         let (on, mut met) = (self.on, KeySample::default());
         on.visit_slots(span.from..span.to, |_, position, key| {
-            met.count += 1;
             met.last = position;
-            if self.below(met.count) == 0 {
-                met.one.clear();
-                met.one.extend_from_slice(key);
-            }
+            self.offer(&mut met, key);
             Ok(if met.count < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         Ok(met)

@@ -19,7 +19,7 @@ use quorate_engine::EngineError;
 
 use crate::context::reading::Reading;
 use crate::context::stop::Outcome;
-use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS};
+use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS, position};
 use crate::layout::system_space;
 use crate::types::scan::{Options, cursor};
 
@@ -31,6 +31,9 @@ const SHORT_MARK: u64 = 0xa5b;
 const MARK_BITS: u32 = 12;
 /// The lowest bits of a position, which a short cursor leaves out.
 const LEFT_OUT_BITS: u32 = FINE_BITS + MARK_BITS;
+
+/// A page ends after this many foreign keys, unless its COUNT is higher.
+const FOREIGN_KEYS_MAX: usize = 1024;
 
 /// The original cursor, if a client has converted `number` to a double. JavaScript writes only as
 /// many digits of a double as are needed to distinguish it from others, and then zeros: 2^61
@@ -61,6 +64,12 @@ pub fn cursor_of_slot(slot: u16) -> u64 {
     short_cursor(u64::from(slot % SLOTS) << HASH_BITS)
 }
 
+/// Returns true if a scan has already passed `key` when it continues from `cursor`, which must not
+/// be 0.
+pub fn is_before_cursor(key: &[u8], cursor: u64) -> bool {
+    position(key) < position_of(cursor)
+}
+
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
@@ -88,7 +97,7 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// At least `count` keys from position `from` on, and the next cursor, whose lowest `fine_bits` are
-/// zero. The cursor is 0 after the last key.
+/// zero. The cursor is 0 after the last key. Among many foreign keys, a page may be short or empty.
 pub(super) fn page(
     on: &Reading<'_>,
     from: u64,
@@ -100,14 +109,22 @@ pub(super) fn page(
         return Ok((Vec::new(), 0));
     }
     let (mut keys, mut last, mut next) = (Vec::new(), from, 0);
-    on.visit_slots(from..u64::MAX, |bytes, position, key| {
-        on.budgeted.keep(bytes)?;
-        if keys.len() >= count && position >> fine_bits != last >> fine_bits {
+    let mut skips_left = count.max(FOREIGN_KEYS_MAX);
+    on.visit_slots_unfiltered(from..u64::MAX, |bytes, position, key| {
+        let is_own = on.owns(key);
+        if is_own {
+            on.budgeted.keep(bytes)?;
+        }
+        if (keys.len() >= count || skips_left == 0) && position >> fine_bits != last >> fine_bits {
             next = ((last >> fine_bits) + 1) << fine_bits;
             return Ok(ControlFlow::Break(()));
         }
         last = position;
-        keys.push(key.to_vec());
+        if is_own {
+            keys.push(key.to_vec());
+        } else {
+            skips_left = skips_left.saturating_sub(1);
+        }
         Ok(ControlFlow::Continue(()))
     })?;
     Ok((keys, next))

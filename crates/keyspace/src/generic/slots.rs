@@ -63,7 +63,7 @@ fn visit(
                 return Ok(());
             }
         }
-        if next == 0 {
+        if next == 0 || next >> HASH_BITS > u64::from(wanted) {
             return Ok(());
         }
         from = next;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_api::limits::DATABASES;
+use quorate_api::prefix::PrefixSet;
 use quorate_api::{EvictionPolicy, EvictionSettings};
 
 use super::Keyspace;
@@ -27,12 +29,30 @@ impl Keyspace {
         (policy != self.store.system.eviction.configured).then(args)
     }
 
-    /// True when there are keys that the policy allows to evict.
+    /// Returns the cache list, which limits eviction to keys with these prefixes. If the list is
+    /// empty, any key may be evicted.
+    #[inline]
+    pub fn caches(&self) -> &Arc<PrefixSet> {
+        &self.store.system.databases.get().caches
+    }
+
+    /// Returns the number of keys that the cache list permits to evict, and the number of all keys.
+    /// Neither includes foreign keys. The first number is an upper bound while housekeeping counts
+    /// the keys, after a split or a change of the list.
+    pub fn cache_share(&self) -> (u64, u64) {
+        let databases = self.store.system.databases.get();
+        databases.rows().fold((0, 0), |(cached, all), (db, row)| {
+            (cached + databases.cache_tally(db).keys, all + row.keys)
+        })
+    }
+
+    /// True when there are keys that both the policy and the cache list allow to evict.
     #[inline]
     pub fn can_evict(&self) -> bool {
-        let eviction = &self.store.system.eviction;
+        let (eviction, databases) =
+            (&self.store.system.eviction, self.store.system.databases.get());
         eviction.settings.policy.evicts()
-            && self.store.system.databases.get().rows().any(|(_, row)| eviction.candidates(row) > 0)
+            && (0..DATABASES).any(|db| eviction.candidates(databases, db) > 0)
     }
 
     /// How keys are used, if the policy needs to know.

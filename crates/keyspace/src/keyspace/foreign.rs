@@ -1,7 +1,7 @@
 //! Exposes the steps by which a keyspace gives up keys during a shard split. Keys that belong to
 //! the other Raft group after the split are called [foreign keys](crate::system::foreign).
 
-use quorate_api::shards::Slots;
+use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
 use super::Keyspace;
@@ -14,24 +14,24 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    pub fn count_slots(&mut self, parts: &[Slots]) {
+    pub fn count_keys(&mut self, parts: &[KeySet]) {
         self.entry();
-        foreign::count_slots(&mut self.store, parts);
+        foreign::count_keys(&mut self.store, parts);
     }
 
-    /// True until housekeeping has counted what [`Keyspace::count_slots`] has asked for.
+    /// True until housekeeping has counted what [`Keyspace::count_keys`] has asked for.
     pub fn is_counting(&self) -> bool {
         self.store.system.databases.get().is_counting()
     }
 
-    /// Makes the keys of database 0 outside of `slots` foreign, and likewise the databases 1 to 15
-    /// and the versioned keys unless they are kept. Foreign keys are not counted, listed or
+    /// Makes all Redis keys outside of `keys` foreign, and likewise the versioned keys unless
+    /// `versioned` is true. Foreign keys are not counted, listed or
     /// evicted, and cause no events. The caller must refuse commands that name them.
     ///
     /// They stay until [`Keyspace::remove_foreign`], so a later call may name other things. Only
     /// the alarms, roles and the record of backups go at once, unless `versioned` is true.
     ///
-    /// The time is constant if `slots` are none, all, or some of the parts that were counted.
+    /// The time is constant if `keys` consists of entire databases and of counted parts.
     /// Otherwise this counts the keys, which reads the indexes of the whole database.
     ///
     /// # Errors
@@ -39,14 +39,9 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    pub fn keep_only(
-        &mut self,
-        slots: &Slots,
-        databases: bool,
-        versioned: bool,
-    ) -> Result<(), EngineError> {
+    pub fn keep_only(&mut self, keys: &KeySet, versioned: bool) -> Result<(), EngineError> {
         self.entry();
-        foreign::keep_only(&mut self.store, slots, (databases, versioned))
+        foreign::keep_only(&mut self.store, keys, versioned)
     }
 
     /// Lets housekeeping remove what is foreign now. A later [`Keyspace::keep_only`] stops that.
@@ -67,7 +62,8 @@ impl Keyspace {
         self.store.system.databases.get().foreign.as_ref().is_some_and(|it| !it.is_empty())
     }
 
-    /// True while housekeeping has slots to count or foreign keys to remove.
+    /// True while housekeeping has foreign keys to remove, or keys to count for a split or for the
+    /// cache list.
     pub fn has_split_work(&self) -> bool {
         self.store.system.databases.get().has_split_work()
     }

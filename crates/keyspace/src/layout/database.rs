@@ -4,13 +4,18 @@
 //! and housekeeping removes the old records later. SWAPDB exchanges two rows of the mapping. Both
 //! commands are therefore O(1).
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
+use std::sync::Arc;
 
 use quorate_api::limits::DATABASES;
+use quorate_api::prefix::PrefixSet;
+use quorate_api::shards::KeySet;
 
 use crate::layout::codec::Decoder;
-use crate::layout::foreign::{Foreign, SlotCounts, Tally};
-use crate::layout::slot::{HASH_BITS, SLOTS};
+use crate::layout::foreign::{Foreign, SplitCounts, part_of};
+use crate::layout::index_counts::{IndexCounts, Tally};
+use crate::layout::key_set::{self, ALL_SLOTS, Coverage, KeyRanges};
+use crate::layout::slot::HASH_BITS;
 
 /// [`DATABASES`], as a length.
 const ROWS: usize = DATABASES as usize;
@@ -19,6 +24,10 @@ const ROWS: usize = DATABASES as usize;
 const HOLDS_EXPIRY: u8 = 1;
 const HAS_FOREIGN: u8 = 2;
 const HAS_COUNTS: u8 = 4;
+/// The remaining bits need cluster format 5.
+const FOREIGN_HAS_TABLE: u8 = 8;
+const COUNTS_HAVE_TABLES: u8 = 16;
+const HAS_CACHE_COUNTS: u8 = 32;
 
 /// One row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,14 +65,25 @@ pub(crate) struct Databases {
     /// From a split until its foreign keys are gone.
     pub(crate) foreign: Option<Box<Foreign>>,
     /// From the preparation of a split until its foreign keys may go.
-    pub(crate) counts: Option<Box<SlotCounts>>,
+    pub(crate) counts: Option<Box<SplitCounts>>,
+    /// The cache list. The list has its own record, so [`Databases::decode`] leaves it empty.
+    pub(crate) caches: Arc<PrefixSet>,
+    /// The group's own cache keys in each database that is only partly a cache.
+    pub(crate) cache_counts: Option<Box<IndexCounts>>,
 }
 
 impl Default for Databases {
     fn default() -> Self {
         let rows = [Database::default(); ROWS];
-        let mut databases =
-            Self { rows, next_physical: 0, holds_expiry: false, foreign: None, counts: None };
+        let mut databases = Self {
+            rows,
+            next_physical: 0,
+            holds_expiry: false,
+            foreign: None,
+            counts: None,
+            caches: Arc::default(),
+            cache_counts: None,
+        };
         for row in &mut databases.rows {
             row.physical = databases.next_physical;
             databases.next_physical += 1;
@@ -105,7 +125,9 @@ impl Databases {
     /// Counts the record `index` of `key`, as [`Tally::count`] does.
     #[inline]
     pub(crate) fn count(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) {
-        if self.is_in_split() && self.count_in_split(db, key, index, change) {
+        let has_subsets =
+            self.foreign.is_some() || self.counts.is_some() || self.cache_counts.is_some();
+        if has_subsets && self.count_in_subsets(db, key, index, change) {
             return;
         }
         let row = self.row_mut(db);
@@ -125,6 +147,14 @@ impl Databases {
         two.changed = revision;
         *self.row_mut(first) = two;
         *self.row_mut(second) = one;
+        // Prefixes belong to the logical database, so they now select different keys.
+        let is_stale = |it: &IndexCounts| it.tallies(first).or(it.tallies(second)).is_some();
+        if let Some(split) = self.counts.take_if(|split| is_stale(&split.counts)) {
+            self.counts = self.start_split_counts(&split.parts);
+        }
+        if self.cache_counts.as_deref().is_some_and(is_stale) {
+            self.recount_caches();
+        }
     }
 
     /// Gives `db` a new, empty physical database, and returns the old one's id. After 2^32 flushes
@@ -144,7 +174,8 @@ impl Databases {
         };
         let fresh = Database { physical, keys: 0, expiring: 0, changed: revision };
         self.foreign_tally_mut(db).into_iter().for_each(|tally| *tally = Tally::default());
-        self.counts.iter_mut().filter(|_| db == 0).for_each(|counts| counts.clear());
+        self.counts.iter_mut().for_each(|split| split.counts.clear(db));
+        self.cache_counts.iter_mut().for_each(|counts| counts.clear(db));
         Ok(std::mem::replace(self.row_mut(db), fresh).physical)
     }
 
@@ -160,9 +191,15 @@ impl Databases {
         }
         let flags = (u8::from(self.holds_expiry) * HOLDS_EXPIRY)
             | (u8::from(self.foreign.is_some()) * HAS_FOREIGN)
-            | (u8::from(self.counts.is_some()) * HAS_COUNTS);
+            | (u8::from(self.counts.is_some()) * HAS_COUNTS)
+            | (u8::from(self.cache_counts.is_some()) * HAS_CACHE_COUNTS);
         if flags != 0 {
-            bytes.push(flags);
+            let has_table = self.foreign.as_ref().is_some_and(|it| key_set::has_prefixes(&it.own));
+            let has_tables = self.counts.as_deref().is_some_and(SplitCounts::has_prefixes);
+            let tables = (u8::from(has_table) * FOREIGN_HAS_TABLE)
+                | (u8::from(has_tables) * COUNTS_HAVE_TABLES);
+            bytes.push(flags | tables);
+            self.cache_counts.iter().for_each(|counts| counts.put(&mut bytes));
             self.foreign.iter().for_each(|foreign| foreign.put(&mut bytes));
             self.counts.iter().for_each(|counts| counts.put(&mut bytes));
         }
@@ -184,27 +221,87 @@ impl Databases {
         }
         let flags = decoder.u8().unwrap_or(0);
         let holds_expiry = flags & HOLDS_EXPIRY != 0;
-        let mut all = Self { rows, next_physical, holds_expiry, foreign: None, counts: None };
+        let mut all = Self { rows, next_physical, holds_expiry, ..Self::default() };
+        if flags & HAS_CACHE_COUNTS != 0 {
+            all.cache_counts = Some(Box::new(IndexCounts::read(&mut decoder, 1)?));
+        }
         if flags & HAS_FOREIGN != 0 {
-            all.foreign = Some(Box::new(Foreign::read(&mut decoder)?));
+            let has_table = flags & FOREIGN_HAS_TABLE != 0;
+            all.foreign = Some(Box::new(Foreign::read(&mut decoder, has_table)?));
         }
         if flags & HAS_COUNTS != 0 {
-            all.counts = Some(Box::new(SlotCounts::read(&mut decoder)?));
+            let has_tables = flags & COUNTS_HAVE_TABLES != 0;
+            all.counts = Some(Box::new(SplitCounts::read(&mut decoder, has_tables)?));
         }
-        let is_known = flags <= (HOLDS_EXPIRY | HAS_FOREIGN | HAS_COUNTS);
+        let is_known = flags < 2 * HAS_CACHE_COUNTS;
         (is_known && decoder.is_empty()).then_some(all)
+    }
+}
+
+/// The keys that the cache list permits to evict. An empty list permits all keys.
+impl Databases {
+    /// Returns true if `key` is a cache key and is not foreign.
+    #[inline]
+    pub(crate) fn is_cached(&self, db: u8, key: &[u8]) -> bool {
+        (self.caches.is_empty() || self.caches.contains(db, key)) && !self.is_foreign(db, key)
+    }
+
+    /// Returns the number of cache keys in `db`. Until the keys are counted, the result includes
+    /// all keys of the database, so that writes wait for eviction instead of failing.
+    #[inline]
+    pub(crate) fn cache_tally(&self, db: u8) -> Tally {
+        let all = self.row(db).tally();
+        if self.caches.is_empty() {
+            return all;
+        }
+        match self.cache_counts.as_ref().and_then(|counts| counts.tallies(db)?.first()) {
+            Some(_) if self.is_counting_caches() => all,
+            Some(counted) => *counted,
+            None if self.caches.contains(db, b"") => all,
+            None => Tally::default(),
+        }
+    }
+
+    pub(crate) fn is_counting_caches(&self) -> bool {
+        self.cache_counts.as_ref().is_some_and(|counts| counts.next.is_some())
+    }
+
+    /// Restarts the count, which is necessary whenever existing keys enter or leave the caches.
+    pub(crate) fn recount_caches(&mut self) {
+        let is_divided = |db| self.caches.ranges(db).len() > 1;
+        let counts = IndexCounts::start(1, is_divided, |db| self.row(db).keys > 0);
+        self.cache_counts = counts.map(Box::new);
     }
 }
 
 /// What a split changes.
 impl Databases {
-    #[inline]
-    pub(crate) fn is_in_split(&self) -> bool {
-        self.foreign.is_some() || self.counts.is_some()
+    pub(crate) fn start_split_counts(&self, parts: &[KeySet]) -> Option<Box<SplitCounts>> {
+        SplitCounts::start(parts, |db| self.whole(db).keys > 0).map(Box::new)
+    }
+
+    /// Returns false if a split prevents SWAPDB with `db`. No key may become foreign or reappear
+    /// through a swap. Without prefixes, the stricter rule of cluster format 4 applies.
+    pub(crate) fn can_swap(&self, db: u8) -> bool {
+        if db == 0 && self.counts.as_ref().is_some_and(|split| !split.has_prefixes()) {
+            return false;
+        }
+        match self.foreign.as_ref().map(|foreign| &foreign.own) {
+            Some(own) if key_set::has_prefixes(own) => key_set::coverage(own, db) == Coverage::Full,
+            Some(_) => db != 0,
+            None => true,
+        }
+    }
+
+    /// Returns the key ranges of the group's namespace, if `db` may still contain keys of other
+    /// namespaces. Such keys are scattered over the whole slot index.
+    pub(crate) fn own_ranges(&self, db: u8) -> Option<KeyRanges<'_>> {
+        let (inside, outside) = key_set::key_ranges(&self.foreign.as_ref()?.own, db);
+        (!outside.is_empty() && self.foreign_tally(db).keys > 0).then_some(inside)
     }
 
     pub(crate) fn is_counting(&self) -> bool {
-        self.counts.as_ref().is_some_and(|counts| counts.next.is_some())
+        self.counts.as_ref().is_some_and(|split| split.counts.next.is_some())
     }
 
     pub(crate) fn is_removing(&self) -> bool {
@@ -212,7 +309,7 @@ impl Databases {
     }
 
     pub(crate) fn has_split_work(&self) -> bool {
-        self.is_counting() || self.is_removing()
+        self.is_counting() || self.is_removing() || self.is_counting_caches()
     }
 
     #[inline]
@@ -244,17 +341,15 @@ impl Databases {
         self.row(db).tally().plus(self.foreign_tally(db))
     }
 
-    /// The parts of `positions` in the slot index of `db` that are not foreign, in order.
+    /// The parts of `positions` in the slot index of `db` that are in own slots, in order.
     pub(crate) fn own_positions(
         &self,
         db: u8,
         positions: Range<u64>,
     ) -> impl Iterator<Item = Range<u64>> {
-        const ALL: RangeInclusive<u16> = 0..=SLOTS - 1;
-        let ranges: &[_] = match &self.foreign {
-            Some(foreign) if db == 0 => foreign.own_slots.ranges(),
-            Some(foreign) if foreign.has_databases => &[],
-            _ => &[ALL],
+        let ranges = match &self.foreign {
+            Some(foreign) => key_set::slot_ranges(&foreign.own, db),
+            None => ALL_SLOTS,
         };
         let parts = ranges.iter().map(move |slots| {
             let [start, end] = [*slots.start(), slots.end() + 1].map(u64::from);
@@ -264,9 +359,16 @@ impl Databases {
     }
 
     /// True if the key is foreign, so that its row must not count it.
-    #[cold]
-    fn count_in_split(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) -> bool {
-        self.counts.iter_mut().filter(|_| db == 0).for_each(|it| it.count(key, index, change));
+    #[inline(never)]
+    fn count_in_subsets(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) -> bool {
+        if let Some(split) = &mut self.counts
+            && let Some(part) = part_of(&split.parts, db, key)
+        {
+            split.counts.count(db, part, index, change);
+        }
+        if self.cache_counts.is_some() && self.is_cached(db, key) {
+            self.cache_counts.iter_mut().for_each(|counts| counts.count(db, 0, index, change));
+        }
         let is_foreign = self.is_foreign(db, key);
         let tally = self.foreign_tally_mut(db).filter(|_| is_foreign);
         tally.into_iter().for_each(|tally| tally.count(index, change));

@@ -130,6 +130,16 @@ pub(crate) fn meta(physical: u32, key: &[u8]) -> KeyBuf {
     buf
 }
 
+/// Returns the bounds of the records of the keys from `start` up to `end`, which defaults to the
+/// end of the database.
+pub(crate) fn meta_range(physical: u32, start: &[u8], end: Option<&[u8]>) -> (KeyBuf, Vec<u8>) {
+    let end = match end {
+        Some(key) => meta(physical, key).as_slice().to_vec(),
+        None => meta(physical, b"").end(),
+    };
+    (meta(physical, start), end)
+}
+
 /// Element `rest` of the collection `object`. With an empty `rest`, the prefix of all its elements.
 #[inline]
 pub(crate) fn sub(object: u64, rest: &[u8]) -> KeyBuf {

@@ -22,6 +22,7 @@
 //! [01][28]                        which notifications are published, see `events`
 //! [01][29]                        the memory limit by which requests and scripts get their shares
 //! [01][2e]                        the settings of eviction
+//! [01][2f]                        the cache list, unless it is empty; see `caches`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`
@@ -29,6 +30,7 @@
 //! [01][38]                        in a shard: how far it has copied from the root; see `shared`
 //! ```
 
+use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_engine::{EngineError, Reader};
 
 use crate::layout::codec::{Decoder, numbers};
@@ -54,6 +56,7 @@ const ROLES: u8 = 0x25;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
 const EVICTION: u8 = 0x2e;
+const CACHES: u8 = 0x2f;
 const IMPORT: u8 = 0x30;
 const BACKUPS: u8 = 0x31;
 const VERSIONED: u8 = 0x32;
@@ -246,6 +249,19 @@ pub(crate) fn functions_key() -> KeyBuf {
 /// Key of the eviction policy.
 pub(crate) fn eviction_key() -> KeyBuf {
     kind(EVICTION)
+}
+
+/// Key of the cache list.
+pub(crate) fn caches_key() -> KeyBuf {
+    kind(CACHES)
+}
+
+/// Reads the cache list.
+pub(crate) fn caches(reader: &dyn Reader) -> Result<PrefixSet, EngineError> {
+    let Some(stored) = reader.get(caches_key().as_slice())? else { return Ok(PrefixSet::EMPTY) };
+    Prefix::decode_all(&stored)
+        .and_then(|all| PrefixSet::new(all.into_iter().map(|prefix| (prefix, ()))))
+        .ok_or_else(|| damaged("cache list"))
 }
 
 /// Prefix of all users.

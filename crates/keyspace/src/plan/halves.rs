@@ -3,7 +3,11 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::limits::DATABASES;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::Slots;
+use quorate_api::slot::SLOTS;
 use quorate_engine::EngineError;
 
 use crate::context::reading::Reading;
@@ -24,20 +28,55 @@ impl Frozen {
     ///
     /// # Errors
     /// The engine failed.
-    pub fn upper_half(&self, slots: &Slots) -> Result<Option<(Slots, u64)>, EngineError> {
-        let (mut starts, mut sum) = (Vec::new(), 0);
+    pub fn upper_half(
+        &self,
+        namespace: NamespaceId,
+        slots: &Slots,
+    ) -> Result<Option<(Slots, u64)>, EngineError> {
+        // The default namespace is divided by slots in database 0 only.
+        let end = if namespace == NamespaceId::DEFAULT { 1 } else { DATABASES };
+        let databases = self.look(0, |on| {
+            Ok(Vec::from_iter((0..end).filter(|db| on.databases.row(*db).keys > 0)))
+        })?;
+        let (mut starts, mut sum) = (Vec::new(), 0_u128);
         for slot in slots.ranges().iter().cloned().flatten() {
             starts.push((slot, sum));
             // The extra byte divides empty slots evenly.
-            sum += 1 + self.look(0, |on| bytes_of_slot(on, slot))?;
+            sum += 1;
+            for db in &databases {
+                sum += self.look(*db, |on| bytes_of_slot(on, slot, |_| true))?;
+            }
         }
         let middle = starts.into_iter().skip(1).min_by_key(|(_, below)| (2 * below).abs_diff(sum));
         let bytes = u64::try_from(sum).unwrap_or(u64::MAX);
         Ok(middle.map(|(first, _)| (slots.filter(|slot| slot >= first), bytes)))
     }
+
+    /// Estimates the size of the keys in `databases` that have none of the `prefixes`.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn bytes_outside(
+        &self,
+        prefixes: &PrefixSet,
+        databases: &[u8],
+    ) -> Result<u64, EngineError> {
+        let mut sum = 0_u128;
+        for &db in databases {
+            for slot in 0..SLOTS {
+                sum +=
+                    self.look(db, |on| bytes_of_slot(on, slot, |key| !prefixes.contains(db, key)))?;
+            }
+        }
+        Ok(u64::try_from(sum).unwrap_or(u64::MAX))
+    }
 }
 
-fn bytes_of_slot(on: &Reading<'_>, slot: u16) -> Result<u128, EngineError> {
+fn bytes_of_slot(
+    on: &Reading<'_>,
+    slot: u16,
+    is_included: impl Fn(&[u8]) -> bool,
+) -> Result<u128, EngineError> {
     let [first, end] = [0, 1].map(|more| (u64::from(slot) + more) << HASH_BITS);
     let (mut measured, mut count, mut last) = (Vec::new(), 0, first);
     on.visit_slots(first..end, |_, position, key| {
@@ -50,7 +89,9 @@ fn bytes_of_slot(on: &Reading<'_>, slot: u16) -> Result<u128, EngineError> {
     let keys = if count < COUNTED_MAX { keys } else { ((keys - 1) << HASH_BITS) / passed };
     let mut bytes = 0;
     for key in &measured {
-        if let Some(record) = on.peek(key)? {
+        if is_included(key)
+            && let Some(record) = on.peek(key)?
+        {
             bytes += memory::bytes_of(on, key, &record, memory::SAMPLES)?;
         }
     }

@@ -2,6 +2,7 @@
 //! candidates according to the eviction policy.
 
 mod candidates;
+pub(crate) mod coldness;
 #[cfg(test)]
 mod fairness;
 
@@ -95,19 +96,26 @@ impl<'r> Sample<'_, 'r> {
     /// evictable.
     fn draw(&mut self, count: u64) -> Result<Drawn, EngineError> {
         let policy = self.eviction.settings.policy;
-        if policy == EvictionPolicy::VolatileTtl {
-            return next_to_expire(self.on, count);
-        }
-        let rows = || self.on.databases.rows().map(|(_, row)| row);
-        let of = rows().map(|row| self.eviction.candidates(row)).sum::<u64>().max(1);
+        let databases = self.on.databases;
+        let evictable = databases.rows().map(|(db, _)| self.eviction.candidates(databases, db));
+        let of = evictable.sum::<u64>().max(1);
         let share = Share { count: count.min(of), of };
+        let mut drawn = Drawn::new();
+        if policy == EvictionPolicy::VolatileTtl {
+            drawn = next_to_expire(self.on, share.count)?;
+            // If too many keys outside the caches expire first, add a random sample, as in Redis.
+            if databases.caches.is_empty() || drawn.len() as u64 == share.count {
+                return Ok(drawn);
+            }
+        }
         let mut candidates = Candidates::new(self.on, self.chance.below(u64::MAX));
         if policy.is_volatile() {
-            candidates.draw_volatile(share, rows().map(|row| row.keys).sum())?;
+            candidates.draw_volatile(share)?;
         } else {
             candidates.draw_any(share)?;
         }
-        Ok(candidates.into_drawn())
+        drawn.extend(candidates.into_drawn());
+        Ok(drawn)
     }
 
     fn record(&self, db: u8, key: &[u8]) -> Result<Option<Record<'r>>, EngineError> {

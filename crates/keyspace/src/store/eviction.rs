@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_api::{Args, CommandId as Id, EvictionOrder, EvictionPolicy, EvictionSettings, Spec};
 use quorate_engine::{EngineError, Reader};
 
-use crate::layout::database::{Database, Databases};
+use crate::layout::database::Databases;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 use crate::store::usage::{KeyHash, Usage};
@@ -69,9 +69,11 @@ impl Eviction {
         self.usage.iter().for_each(|usage| usage.tune(&self.settings));
     }
 
-    /// How many keys of a database the policy allows to evict.
-    pub(crate) fn candidates(&self, row: &Database) -> u64 {
-        if self.settings.policy.is_volatile() { row.expiring } else { row.keys }
+    /// How many keys of `db` the policy and the cache list allow to evict.
+    #[inline]
+    pub(crate) fn candidates(&self, databases: &Databases, db: u8) -> u64 {
+        let cached = databases.cache_tally(db);
+        if self.settings.policy.is_volatile() { cached.expiring } else { cached.keys }
     }
 
     /// Notes that a command uses its keys. Call this before a write, which may remove them.

@@ -56,6 +56,9 @@ impl SystemRecords {
         };
         let limit = bytes(system_space::memory_limit_key())?;
         let limit = limit.map_or(Some(u64::MAX), |stored| Decoder::new(&stored).u64());
+        let mut databases =
+            cached(engine, &system_space::databases_key(), fresh, Databases::decode)?;
+        databases.value.caches = system_space::caches(engine)?.into();
         Ok(Self {
             format: system_space::cluster_format(engine)?,
             memory_limit: limit.ok_or_else(|| damaged("memory limit"))?,
@@ -63,7 +66,7 @@ impl SystemRecords {
             backups: bytes(system_space::backups_key())?.unwrap_or_default(),
             alarms: bytes(system_space::alarms_key())?.unwrap_or_default(),
             versioned: versioned_state::State::load(engine)?,
-            databases: cached(engine, &system_space::databases_key(), fresh, Databases::decode)?,
+            databases,
             housekeeping: cached(
                 engine,
                 &system_space::housekeeping_key(),

@@ -243,6 +243,11 @@ impl Usage {
         self.counts.then(|| self.find(hash).map_or(0, |cell| self.counter_of(cell)))
     }
 
+    /// Returns the key's LFU counter. A key without a cell counts as created with the table.
+    pub(crate) fn presumed_frequency(&self, KeyHash(hash): KeyHash) -> u8 {
+        self.counter_of(self.find(hash).unwrap_or(Cell { hash, used: COUNTER_NEW.into() }))
+    }
+
     /// The reads since the last call, for [`Usage::hear`] on other members.
     pub fn take_news(&self) -> Vec<u8> {
         let cells = self.news.iter().take(self.news_len.swap(0, Relaxed)).map(Cell::load);

@@ -38,8 +38,8 @@ pub(crate) fn evict(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (policy, mut evicted) = (on.store.system.eviction.settings.policy, 0);
     let buries = on.store.system.memory_limit >= TOMBSTONES_FROM_BYTES;
     for key in args.iter_from(2).filter(|_| policy.evicts()) {
-        // It may have been chosen before a split.
-        if on.store.system.databases.get().is_foreign(on.db, key) {
+        // The key may have been chosen before a split, or before a change of the cache list.
+        if !on.store.system.databases.get().is_cached(on.db, key) {
             continue;
         }
         let place = on.place(key);

@@ -5,11 +5,11 @@
 //! subset. The steps are:
 //!
 //! ```text
-//!   count_slots  ──►  housekeeping counts  ──►  keep_only  ──►  release  ──►  housekeeping removes
+//!   count_keys  ──►  housekeeping counts  ──►  keep_only  ──►  release  ──►  housekeeping removes
 //! ```
 //!
 //! Before `release`, a foreign key is deleted only by expiry or by a flush, so the parent can still
-//! take its slots back.
+//! take its keys back.
 
 #[cfg(test)]
 mod tests;
@@ -19,121 +19,85 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::limits::DATABASES;
-use quorate_api::shards::Slots;
+use quorate_api::prefix::KeyRange;
+use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
-use crate::layout::foreign::{Foreign, SlotCounts, Tally};
+use crate::layout::foreign::{Foreign, SplitCounts};
+use crate::layout::index_counts::Tally;
+use crate::layout::key_set::{self, Coverage};
 use crate::layout::record::Brief;
-use crate::layout::slot::SLOTS;
 use crate::layout::space::{self, KeyBuf};
 use crate::layout::system_space;
 use crate::layout::versioned_state::State;
 use crate::store::{Store, first_keys, users};
+use crate::system::counting::{self, KEY_BYTES};
 
-/// Each time a record has so many bytes of its key or of its value, it takes one more unit of a
-/// round's budget. The slot of a key is computed from all its bytes, and a disk engine reads only a
-/// few megabytes ahead.
-const KEY_BYTES: usize = 256;
+/// A record takes one more unit of a round's budget for each multiple of this value length, because
+/// a disk engine reads only a few megabytes ahead.
 const VALUE_BYTES: usize = 2048;
 
-fn is_all(slots: &Slots) -> bool {
-    slots.count() == usize::from(SLOTS)
-}
-
 /// Begins to count the keys in each of `parts`, unless that is under way or not needed.
-pub(crate) fn count_slots(store: &mut Store, parts: &[Slots]) {
+pub(crate) fn count_keys(store: &mut Store, parts: &[KeySet]) {
     let databases = store.system.databases.get();
-    let counted = databases.counts.iter().flat_map(|counts| &counts.parts).map(|(slots, _)| slots);
-    if counted.eq(parts) {
-        return;
+    let started = databases.start_split_counts(parts);
+    // Rewriting the record changes the digest, so these cases must stay as in cluster format 4.
+    let is_unchanged = match &databases.counts {
+        Some(old) => started.as_ref().is_some_and(|new| new.parts == old.parts),
+        None => parts.is_empty(),
+    };
+    if !is_unchanged {
+        store.system.databases.change().counts = started;
     }
-    let mut counts = SlotCounts::of(parts);
-    if databases.whole(0).keys == 0 {
-        counts.clear();
-    }
-    let is_needed = parts.iter().any(|slots| slots.count() > 0 && !is_all(slots));
-    store.system.databases.change().counts = is_needed.then(|| Box::new(counts));
 }
 
-/// Counts about `budget` more records.
-fn count_on(store: &Store, counts: &mut SlotCounts, mut budget: usize) -> Result<(), EngineError> {
-    let Some(from) = counts.next.take() else { return Ok(()) };
-    let physical = store.system.databases.get().row(0).physical;
-    for prefix in [space::slot_prefix(physical), KeyBuf::new(space::EXPIRY)] {
-        let (start, end, mut failed) = (prefix.as_slice().max(&*from), prefix.end(), None);
-        if counts.next.is_some() || *start >= *end {
-            continue;
-        }
-        store.engine().visit(start, &end, &mut |index, _| {
-            if budget == 0 {
-                counts.next = Some(Bytes::copy_from_slice(index));
-                return ControlFlow::Break(());
-            }
-            budget = budget.saturating_sub(1 + index.len() / KEY_BYTES);
-            match key_of(index, physical) {
-                Ok(key) => key.into_iter().for_each(|key| counts.count(key, index, 1)),
-                Err(error) => failed = Some(error),
-            }
-            ControlFlow::Continue(())
-        })?;
-        failed.map_or(Ok(()), Err)?;
-    }
-    Ok(())
-}
-
-/// The key of a record of either index, if it is of the database `physical`.
-fn key_of(index: &[u8], physical: u32) -> Result<Option<&[u8]>, EngineError> {
-    if index.first() == Some(&space::SLOT) {
-        return Ok(Some(space::parts_of_slot(index)?.1));
-    }
-    let (_, database, key) = space::parts_of_expiry(index)?;
-    Ok((database == physical).then_some(key))
-}
-
-/// The keys of database 0 in `slots`. What was not counted before is counted now.
-fn tally_of(store: &Store, slots: &Slots) -> Result<Tally, EngineError> {
+/// Returns the keys of `set` in each database. What was not counted before is counted now.
+fn tallies_of(store: &Store, set: &KeySet) -> Result<Vec<Tally>, EngineError> {
     let databases = store.system.databases.get();
-    if slots.count() == 0 {
-        return Ok(Tally::default());
+    let sum = |split: Option<&SplitCounts>| -> Option<Vec<Tally>> {
+        let tally = |db| match key_set::coverage(set, db) {
+            Coverage::Empty => Some(Tally::default()),
+            Coverage::Partial => split?.sum(set, db),
+            Coverage::Full => Some(databases.whole(db)),
+        };
+        (0..DATABASES).map(tally).collect()
+    };
+    if let Some(tallies) = sum(None) {
+        return Ok(tallies);
     }
-    if is_all(slots) {
-        return Ok(databases.whole(0));
+    let mut split = databases.counts.clone();
+    if sum(split.as_deref()).is_none() {
+        split = databases.start_split_counts(std::slice::from_ref(set));
     }
-    let begun = databases.counts.as_deref().filter(|counts| counts.sum(slots).is_some());
-    let mut counts = begun.cloned().unwrap_or_else(|| SlotCounts::of(std::slice::from_ref(slots)));
-    count_on(store, &mut counts, usize::MAX)?;
-    Ok(counts.sum(slots).expect("these slots were counted"))
+    if let Some(split) = &mut split {
+        counting::advance_split(store, split, usize::MAX)?;
+    }
+    Ok(sum(split.as_deref()).expect("this set was counted"))
 }
 
 /// Divides the counts of all databases into own and foreign keys, and stops their removal.
 pub(crate) fn keep_only(
     store: &mut Store,
-    slots: &Slots,
-    (keeps_databases, keeps_versioned): (bool, bool),
+    keys: &KeySet,
+    keeps_versioned: bool,
 ) -> Result<(), EngineError> {
     if !keeps_versioned {
         drop_records_of_root(store)?;
     }
-    let in_slots = tally_of(store, slots)?;
+    let kept = tallies_of(store, keys)?;
     let has_counters = store.system.versioned != State::UNUSED;
     let databases = store.system.databases.change();
     // Versioned keys without their counters are being removed, and can't come back.
     let has_versioned =
         if has_counters { !keeps_versioned } else { databases.has_foreign_versioned() };
     let mut tallies = [Tally::default(); DATABASES as usize];
-    for (db, foreign) in (0..DATABASES).zip(&mut tallies) {
-        let whole = databases.whole(db);
-        let own = match db {
-            0 => in_slots,
-            _ if keeps_databases => whole,
-            _ => Tally::default(),
-        };
-        *foreign = whole.minus(own);
+    for ((db, foreign), own) in (0..DATABASES).zip(&mut tallies).zip(kept) {
+        *foreign = databases.whole(db).minus(own);
         databases.row_mut(db).set_tally(own);
     }
-    let (own_slots, has_databases) = (slots.clone(), !keeps_databases);
-    let foreign = Foreign { own_slots, has_databases, has_versioned, tallies, removal: None };
+    let foreign = Foreign { own: keys.clone(), has_versioned, tallies, removal: None };
     databases.foreign = (!foreign.is_empty()).then(|| Box::new(foreign));
+    databases.recount_caches();
     Ok(())
 }
 
@@ -175,24 +139,21 @@ pub(crate) fn housekeep(
     revision: u64,
     budget: usize,
 ) -> Result<usize, EngineError> {
-    let databases = store.system.databases.get();
-    if budget == 0 || !databases.has_split_work() {
+    let has_work = budget > 0 && store.system.databases.get().has_split_work();
+    if !has_work || counting::housekeep(store, budget)? {
         return Ok(0);
     }
-    if let Some(mut counts) = databases.counts.clone().filter(|counts| counts.next.is_some()) {
-        count_on(store, &mut counts, budget)?;
-        store.system.databases.change().counts = Some(counts);
-        return Ok(0);
-    }
-    let Some(foreign) = databases.foreign.clone() else { return Ok(0) };
+    let Some(foreign) = store.system.databases.get().foreign.clone() else { return Ok(0) };
+    let has_keys = |store: &Store, db| store.system.databases.get().foreign_tally(db).keys > 0;
     // A database that is foreign as a whole goes as a flushed one does.
-    for db in (0..DATABASES).filter(|db| *db > 0 || foreign.own_slots.count() == 0) {
-        if store.system.databases.get().foreign_tally(db).keys > 0 {
+    for db in 0..DATABASES {
+        if has_keys(store, db) && key_set::coverage(&foreign.own, db) == Coverage::Empty {
             store.discard(db, revision)?;
         }
     }
-    let removed = if store.system.databases.get().foreign_tally(0).keys > 0 {
-        remove_keys(store, &foreign, budget)?
+    let next_db = (0..DATABASES).find(|db| has_keys(store, *db));
+    let removed = if let Some(db) = next_db {
+        remove_keys(store, &foreign, db, budget)?
     } else if foreign.has_versioned {
         remove_versioned(store, budget)?
     } else {
@@ -204,14 +165,26 @@ pub(crate) fn housekeep(
 
 /// Goes through the keys in the order of their records. The slot index would name just the foreign
 /// ones, but each of them would then cost a random read of the disk.
-fn remove_keys(store: &mut Store, foreign: &Foreign, budget: usize) -> Result<usize, EngineError> {
-    let physical = store.system.databases.get().row(0).physical;
-    let from = space::meta(physical, foreign.removal.as_deref().unwrap_or_default());
-    let (mut found, mut next, mut spent, mut outcome) = (Vec::new(), Bytes::new(), 0, Ok(()));
-    store.engine().visit(
-        from.as_slice(),
-        &space::meta(physical, b"").end(),
-        &mut |meta, value| {
+///
+/// The cursor wraps around, so no key is missed if the cursor comes from another database.
+fn remove_keys(
+    store: &mut Store,
+    foreign: &Foreign,
+    db: u8,
+    budget: usize,
+) -> Result<usize, EngineError> {
+    let physical = store.system.databases.get().row(db).physical;
+    let cursor = foreign.removal.as_deref().unwrap_or_default();
+    let ranges = if key_set::has_all_slots(&foreign.own, db) {
+        key_set::key_ranges(&foreign.own, db).1
+    } else {
+        vec![KeyRange { start: &[], end: None, value: None }]
+    };
+    let (mut found, mut next, mut spent) = (Vec::new(), Bytes::new(), 0);
+    for range in ranges.iter().filter(|range| range.end.is_none_or(|end| cursor < end)) {
+        let (from, to) = space::meta_range(physical, range.start.max(cursor), range.end);
+        let mut outcome = Ok(());
+        store.engine().visit(from.as_slice(), &to, &mut |meta, value| {
             let mut take = || {
                 let key = space::user_key_of_meta(meta)?;
                 if spent >= budget {
@@ -219,7 +192,7 @@ fn remove_keys(store: &mut Store, foreign: &Foreign, budget: usize) -> Result<us
                     return Ok(ControlFlow::Break(()));
                 }
                 spent += 1 + key.len() / KEY_BYTES + value.len() / VALUE_BYTES;
-                if foreign.has(0, key) {
+                if foreign.has(db, key) {
                     found.push((key.to_vec(), Brief::decode(value)?));
                 }
                 Ok(ControlFlow::Continue(()))
@@ -228,10 +201,13 @@ fn remove_keys(store: &mut Store, foreign: &Foreign, budget: usize) -> Result<us
                 outcome = Err(error);
                 ControlFlow::Break(())
             })
-        },
-    )?;
-    outcome?;
-    found.iter().try_for_each(|(key, brief)| store.remove_foreign(&store.place(0, key), brief))?;
+        })?;
+        outcome?;
+        if !next.is_empty() {
+            break;
+        }
+    }
+    found.iter().try_for_each(|(key, brief)| store.remove_foreign(&store.place(db, key), brief))?;
     if let Some(foreign) = &mut store.system.databases.change().foreign {
         foreign.removal = Some(next);
     }

@@ -34,19 +34,21 @@ use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::system_space::{self, Copied};
 use crate::store::eviction::Eviction;
 use crate::store::{Store, users};
+use crate::system::caches;
 
 /// A difference takes no more users once it has this many bytes. The rest comes with the next one.
 const USERS_BYTES_MAX: usize = 1024 * 1024;
 
 /// The prefixes of the records. A shard needs no role, since roles are about versioned keys. It
 /// needs their revisions, from which the ACL versions of their holders are derived.
-fn prefixes() -> [KeyBuf; 5] {
+fn prefixes() -> [KeyBuf; 6] {
     [
         system_space::users_prefix(),
         system_space::functions_key(),
         system_space::role_revisions_key(),
         system_space::key_events_key(),
         system_space::eviction_key(),
+        system_space::caches_key(),
     ]
 }
 
@@ -179,6 +181,8 @@ fn reload(store: &mut Store, key: &[u8], value: Option<&[u8]>) -> Result<(), Eng
         let eviction = &mut store.system.eviction;
         (eviction.settings, eviction.configured) = (settings, configured);
         eviction.fit_usage();
+    } else if key == system_space::caches_key().as_slice() {
+        caches::reload(store)?;
     }
     Ok(())
 }

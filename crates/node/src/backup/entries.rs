@@ -119,7 +119,7 @@ impl<'a> EntryReader<'a> {
             (unpacker, Kind::EntriesAfter(index)) => {
                 Ok(Self { unpacker, index, block: Bytes::new() })
             }
-            (_, Kind::State | Kind::WithShards) => Err(BackupError::Foreign),
+            (_, Kind::State | Kind::WithShards | Kind::WithNamespaces) => Err(BackupError::Foreign),
         }
     }
 

@@ -13,8 +13,8 @@
 //!
 //! Kind 1 is a full backup. Kind 2 is an archive file, which contains the [entries](super::entries)
 //! after the base index, up to the index. Kind 3 starts the backup of a [sharded](super::parts)
-//! cluster. A file is written without seeking, so it can be sent to a pipe or as a multipart upload
-//! to an object store.
+//! cluster, and kind 4 the backup of a cluster with namespaces. A file is written without seeking,
+//! so it can be sent to a pipe or as a multipart upload to an object store.
 //!
 //! A file saved by an etcd client is padded with zeros to a multiple of 512 bytes, followed by the
 //! SHA-256 of all preceding bytes, because etcd clients require this suffix.
@@ -36,6 +36,7 @@ const FORMAT_WITHOUT_TIME: u32 = 1;
 const FULL: u64 = 1;
 const ENTRIES: u64 = 2;
 const WITH_SHARDS: u64 = 3;
+const WITH_NAMESPACES: u64 = 4;
 /// The maximum uncompressed size of a block in a backup file.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 /// An upper bound on the compressed size of a block. A larger length indicates corruption.
@@ -43,7 +44,7 @@ const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
 /// The first full block ends within this many bytes from the start of the file, because zstd
 /// expands incompressible data by at most 1/256.
 pub const START_BYTES: u64 = (BLOCK_BYTES + BLOCK_BYTES / 64) as u64;
-const HEADER_BYTES_MAX: usize = 64 * 1024;
+const HEADER_BYTES_MAX: usize = 256 * 1024;
 const TRAILER_BYTES: usize = 24;
 /// A backup saved by an etcd client is padded to a multiple of this size, and ends with a digest.
 const ETCD_SECTOR_BYTES: u64 = 512;
@@ -61,6 +62,8 @@ pub(super) enum Kind {
     EntriesAfter(Index),
     /// A backup of the root group and all shards.
     WithShards,
+    /// A sharded backup whose shard map needs cluster format 5.
+    WithNamespaces,
 }
 
 /// The header of a backup.
@@ -126,11 +129,12 @@ pub(super) fn damage(what: impl Into<String>) -> BackupError {
 
 impl Header {
     /// Encodes the start of a file, and appends `extra_fields` to the standard header fields.
-    pub(super) fn encode(&self, kind: Kind, extra_fields: &[u64]) -> Vec<u8> {
+    pub(super) fn encode(&self, kind: Kind, extra_fields: &[u8]) -> Vec<u8> {
         let (kind, base) = match kind {
             Kind::State => (FULL, 0),
             Kind::EntriesAfter(base) => (ENTRIES, base.0),
             Kind::WithShards => (WITH_SHARDS, 0),
+            Kind::WithNamespaces => (WITH_NAMESPACES, 0),
         };
         let mut header = Vec::new();
         for number in [
@@ -145,9 +149,7 @@ impl Header {
         ] {
             put_varint(&mut header, number);
         }
-        for number in extra_fields {
-            put_varint(&mut header, *number);
-        }
+        header.extend_from_slice(extra_fields);
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&length(&header).to_le_bytes());
@@ -160,7 +162,7 @@ impl Header {
         let mut reader = Reader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
-        if ![FULL, ENTRIES, WITH_SHARDS].contains(&kind) {
+        if ![FULL, ENTRIES, WITH_SHARDS, WITH_NAMESPACES].contains(&kind) {
             return Err(BackupError::Version(format!("kind {kind}")));
         }
         let mut number = || reader.varint().map_err(malformed);
@@ -175,6 +177,7 @@ impl Header {
         let kind = match (kind, Index(number()?)) {
             (FULL, Index(0)) => Kind::State,
             (WITH_SHARDS, Index(0)) => Kind::WithShards,
+            (WITH_NAMESPACES, Index(0)) => Kind::WithNamespaces,
             (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
             _ => return Err(damage("the header has an invalid base index")),
         };
@@ -182,8 +185,8 @@ impl Header {
             header.taken_ms = number()?;
         }
         let mut contents = Contents { header, ..Contents::default() };
-        if kind == Kind::WithShards {
-            contents.decode_shards(&mut reader).map_err(malformed)?;
+        if matches!(kind, Kind::WithShards | Kind::WithNamespaces) {
+            contents.decode_shards(&mut reader, kind).map_err(malformed)?;
         }
         reader.end().map_err(malformed)?;
         Ok((contents, kind))
@@ -278,7 +281,7 @@ impl<'a> Unpacker<'a> {
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
         match Self::open_any_kind(input)? {
             (unpacker, Kind::State) => Ok(unpacker),
-            (mut unpacker, Kind::WithShards) => {
+            (mut unpacker, Kind::WithShards | Kind::WithNamespaces) => {
                 unpacker.begin_part(ShardId::ROOT).map(|()| unpacker)
             }
             (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),

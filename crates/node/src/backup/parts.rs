@@ -10,6 +10,10 @@
 //! slot map, as a shard ID and a slot count for each run of slots. All groups must therefore be
 //! frozen before the first byte is written. In return, the header alone shows where replay of each
 //! group's archive must begin.
+//!
+//! A cluster with namespaces writes a header of kind 4, which earlier versions reject. Shards of
+//! different namespaces have the same slots, so this header replaces the runs with the slot ranges
+//! of each shard, followed by [`ShardMap::encode_namespaces`].
 
 use std::sync::Arc;
 
@@ -19,7 +23,7 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_api::slot::SLOTS;
 use quorate_api::{Consistency, Error};
-use quorate_consensus::codec::{DecodeError, Reader as Decoder};
+use quorate_consensus::codec::{DecodeError, Reader as Decoder, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_keyspace::Keyspace;
 use tokio::sync::mpsc;
@@ -89,14 +93,24 @@ impl Contents {
         }
         let mut numbers = vec![self.versioned_keys, self.count().into()];
         numbers.extend(self.shards.iter().flat_map(|it| [it.state.index, it.state.at_ms, it.keys]));
-        let owners = Vec::from_iter((0..SLOTS).map(|slot| u64::from(self.map.shard_of(slot).0)));
-        for run in owners.chunk_by(|one, next| one == next) {
-            numbers.extend(run.first().copied().into_iter().chain([run.len() as u64]));
+        let mut fields = Vec::new();
+        for number in numbers {
+            put_varint(&mut fields, number);
         }
-        self.header.encode(Kind::WithShards, &numbers)
+        if self.map.namespaces().is_slots_only() {
+            put_slot_runs(&mut fields, &self.map);
+            self.header.encode(Kind::WithShards, &fields)
+        } else {
+            put_namespaces(&mut fields, &self.map);
+            self.header.encode(Kind::WithNamespaces, &fields)
+        }
     }
 
-    pub(super) fn decode_shards(&mut self, from: &mut Decoder) -> Result<(), DecodeError> {
+    pub(super) fn decode_shards(
+        &mut self,
+        from: &mut Decoder,
+        kind: Kind,
+    ) -> Result<(), DecodeError> {
         self.versioned_keys = from.varint()?;
         for _ in 0..from.count(3)? {
             let state = Point { index: from.varint()?, at_ms: from.varint()? };
@@ -105,32 +119,72 @@ impl Contents {
         if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
             return Err(DecodeError::Range);
         }
-        let mut ranges = vec![Vec::new(); self.shards.len()];
-        let mut next = 0;
-        while next < SLOTS {
-            let position =
-                usize::try_from(from.varint()?).ok().and_then(|shard| shard.checked_sub(1));
-            let count = u16::try_from(from.varint()?).ok();
-            let count = count.filter(|count| (1..=SLOTS - next).contains(count));
-            let count = count.ok_or(DecodeError::Range)?;
-            let shard_ranges =
-                position.and_then(|position| ranges.get_mut(position)).ok_or(DecodeError::Range)?;
-            shard_ranges.push(next..=next + count - 1);
-            next += count;
-        }
-        assert_eq!(next, SLOTS, "the accepted runs cover every slot exactly once");
-        let slots = ranges.into_iter().map(Slots::new).collect::<Option<_>>();
-        self.map = slots.and_then(ShardMap::new).ok_or(DecodeError::Range)?;
+        let read_map = if kind == Kind::WithNamespaces { read_namespaces } else { read_slot_runs };
+        self.map = read_map(from, self.shards.len())?;
         Ok(())
     }
 }
 
-/// Identifies the hash slots that a group owned when its state was frozen for a backup or export.
+fn put_slot_runs(out: &mut Vec<u8>, map: &ShardMap) {
+    let owners = Vec::from_iter((0..SLOTS).map(|slot| u64::from(map.shard_of(slot).0)));
+    for run in owners.chunk_by(|one, next| one == next) {
+        for number in run.first().copied().into_iter().chain([run.len() as u64]) {
+            put_varint(out, number);
+        }
+    }
+}
+
+fn read_slot_runs(from: &mut Decoder, shards: usize) -> Result<ShardMap, DecodeError> {
+    let mut ranges = vec![Vec::new(); shards];
+    let mut next = 0;
+    while next < SLOTS {
+        let position = usize::try_from(from.varint()?).ok().and_then(|shard| shard.checked_sub(1));
+        let count = u16::try_from(from.varint()?).ok();
+        let count = count.filter(|count| (1..=SLOTS - next).contains(count));
+        let count = count.ok_or(DecodeError::Range)?;
+        let shard_ranges =
+            position.and_then(|position| ranges.get_mut(position)).ok_or(DecodeError::Range)?;
+        shard_ranges.push(next..=next + count - 1);
+        next += count;
+    }
+    assert_eq!(next, SLOTS, "the accepted runs cover every slot exactly once");
+    let slots = ranges.into_iter().map(Slots::new).collect::<Option<_>>();
+    slots.and_then(ShardMap::new).ok_or(DecodeError::Range)
+}
+
+fn put_namespaces(out: &mut Vec<u8>, map: &ShardMap) {
+    for (_, slots) in map.iter() {
+        put_varint(out, slots.ranges().len() as u64);
+        for range in slots.ranges() {
+            put_varint(out, (*range.start()).into());
+            put_varint(out, (*range.end()).into());
+        }
+    }
+    put_bytes(out, &map.encode_namespaces());
+}
+
+fn read_namespaces(from: &mut Decoder, shards: usize) -> Result<ShardMap, DecodeError> {
+    let slot = |number: u64| u16::try_from(number).map_err(|_| DecodeError::Range);
+    let mut slots = Vec::new();
+    for _ in 0..shards {
+        let mut ranges = Vec::new();
+        for _ in 0..from.count(2)? {
+            ranges.push(slot(from.varint()?)?..=slot(from.varint()?)?);
+        }
+        slots.push(Slots::new(ranges).ok_or(DecodeError::Range)?);
+    }
+    ShardMap::with_namespaces(slots, &from.bytes()?).ok_or(DecodeError::Range)
+}
+
+/// Identifies the keys that a group owned when its state was frozen for a backup or export.
 #[derive(Clone, Debug)]
 pub struct Holding {
     /// The number of slots that the group owns. A group can only lose slots, so the count
     /// identifies the set.
     pub slots: usize,
+    /// The shard's [version](quorate_api::shards::Ownership::version). A split that creates a
+    /// namespace changes the version instead of the slots.
+    pub version: u32,
     /// The shard map. Only meaningful for the root group.
     pub map: Arc<ShardMap>,
 }
@@ -158,7 +212,8 @@ impl Node {
             return Err(Error::not_applied("this node has not received its copy of the data yet"));
         }
         let map = replica.catalog().shard_map().cloned().unwrap_or_default();
-        Ok(Holding { slots: replica.catalog().slots().count(), map })
+        let version = replica.catalog().ownership().map_or(0, |owner| owner.version);
+        Ok(Holding { slots: replica.catalog().slots().count(), version, map })
     }
 
     /// Freezes this group's state for a backup, once the state is as recent as `consistency`

@@ -67,27 +67,33 @@ fn is_placed(Move { shard, from, to, .. }: &Move, layout: &Layout) -> bool {
     !from.iter().any(is_voter) && to.iter().all(is_voter)
 }
 
-fn describe_split_plan(
-    Split { parent, child, slots, machines, .. }: &Split,
-    layout: &Layout,
-) -> String {
+/// Names the keys that `plan` moves, as a plural noun phrase.
+pub(super) fn moved_keys(plan: &Split) -> String {
+    let article = if plan.prefixes.is_empty() { "the" } else { "the keys of" };
+    format!("{article} {}", plan.describe_keys())
+}
+
+fn describe_split_plan(plan: &Split, layout: &Layout) -> String {
+    let Split { parent, child, machines, .. } = plan;
+    let keys = moved_keys(plan);
     let reason = match layout.wanted_shards {
         wanted if wanted >= child.0 => format!("the number of shards grows to {wanted}"),
         _ => "an operator has asked for it".to_owned(),
     };
     let parent = parent.name();
     let machines = machines.join(", ");
-    format!("shard {child} gets the slots {slots} of {parent}, on {machines}, because {reason}")
+    format!("shard {child} gets {keys} of {parent}, on {machines}, because {reason}")
 }
 
 fn describe_split_end(plan: &Split, wish: SplitWish, after: &Layout) -> (EventKind, String) {
-    let Split { child, slots, .. } = plan;
+    let child = plan.child;
+    let keys = moved_keys(plan);
     let parent = plan.parent.name();
     if after.made_by.contains(&plan.number) {
-        (EventKind::SplitEnded, format!("shard {child} serves the slots {slots}"))
+        (EventKind::SplitEnded, format!("shard {child} serves {keys}"))
     } else if wish == SplitWish::Adopt {
         let why = format!("an operator has given shard {child} up");
-        (EventKind::SplitCancelled, format!("{parent} serves the slots {slots} again: {why}"))
+        (EventKind::SplitCancelled, format!("{parent} serves {keys} again: {why}"))
     } else {
         (EventKind::SplitCancelled, format!("the split of {parent} is cancelled"))
     }
@@ -121,7 +127,14 @@ mod tests {
         let parent = ShardId::ROOT;
         let child = ShardId(1);
         let machines = vec!["a".to_owned()];
-        let split = Some(Split { number: 1, parent, child, slots: Slots::all(), machines });
+        let split = Some(Split {
+            number: 1,
+            parent,
+            child,
+            slots: Slots::all(),
+            machines,
+            ..Split::default()
+        });
         let none = Layout::default();
         let plan = Layout { split, ..Layout::default() };
         let adopted = Layout { wish: SplitWish::Adopt, ..plan.clone() };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::limits::VOTERS_MAX;
+use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::placement::LayoutStatus;
 use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
@@ -27,6 +28,17 @@ pub(crate) fn lack_of_format(replica: &Replica) -> Option<String> {
         format!(
             "shards require cluster format {FIRST_FORMAT}, but the cluster uses format {}: upgrade \
              all members first",
+            replica.format()
+        )
+    })
+}
+
+/// Returns an error message if the cluster format is too old for namespaces.
+pub(crate) fn lack_of_namespaces(replica: &Replica) -> Option<String> {
+    (replica.format() < NAMESPACES_FORMAT).then(|| {
+        format!(
+            "a split by prefix or database requires cluster format {NAMESPACES_FORMAT}, but the \
+             cluster uses format {}: upgrade all members first",
             replica.format()
         )
     })
@@ -79,7 +91,8 @@ fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
     format!(
         "clients have sent requests with keys in several slots: {}. With shards, these requests \
          fail with CROSSSLOT. Give such keys a common {{tag}}, or move these clients to a database \
-         other than 0. Then force the split, or wait until no such request has been seen for {}",
+         other than 0. Then force the split, or wait until no such request has been seen for {}. \
+         To split by application instead, run `quorate shard plan`",
         Vec::from_iter(history.kinds().iter().map(describe)).join("; "),
         duration::rounded(CrossSlotHistory::RETENTION)
     )
@@ -97,6 +110,11 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
             return Action::Respond(refused(format!("invalid shard map: {error}")));
         }
     };
+    if !layout.is_slots_only()
+        && let Some(why) = lack_of_namespaces(replica)
+    {
+        return Action::Respond(refused(why));
+    }
     if !replica.catalog().is_next(&layout) {
         let why = "the shard map was changed concurrently; retry";
         return Action::Respond(Err(Error::not_applied(why)));
@@ -126,6 +144,9 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
 /// Checks that a new split plan has a valid shard ID, valid slots and a valid set of nodes.
 fn check_plan(replica: &Replica, layout: &Layout, plan: &Split) -> Result<(), String> {
     let Split { parent, child, slots, machines, .. } = plan;
+    if !plan.prefixes.is_empty() {
+        layout.map.plan_namespace(&plan.prefixes)?;
+    }
     if layout.map.after(plan).is_none() {
         return Err(format!(
             "{} can't transfer the slots {slots} to shard {child}: the new shard must have the \

@@ -1,15 +1,19 @@
 //! Adjusts a member's share of the process's resource limits as shard members start and stop
 //! (`docs/decisions/0073`). Also provides the checks and size estimates that precede a split.
 
+use std::sync::Arc;
+
+use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::Slots;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
+use quorate_engine::EngineError;
 use quorate_replica::Neighbours;
 use tokio::sync::oneshot;
 
 use crate::driver::Driver;
 use crate::health::machines::Obstacles;
 use crate::node::Node;
-use crate::requests::layout::lack_of_format;
+use crate::requests::layout::{lack_of_format, lack_of_namespaces};
 
 impl Node {
     /// Makes this member share the process's resource limits with the other local members until it
@@ -20,6 +24,12 @@ impl Node {
         tracking.keep_to(local.config.share, local.is_shard());
         replica.share_process(neighbours, !local.is_shard());
         health.gossip.update_replica(replica);
+    }
+
+    /// Returns the cache list as of this member's last applied entry. If the list is empty, any key
+    /// may be evicted.
+    pub fn caches(&self) -> Arc<PrefixSet> {
+        Arc::clone(self.driver.borrow().replica.keyspace().caches())
     }
 
     /// Returns the conditions reported by members that prevent the cluster's first split. Call this
@@ -43,6 +53,23 @@ impl Node {
         }
     }
 
+    /// Returns an error message if the cluster format is too old for namespaces. Check this before
+    /// sending such a layout, because a leader that runs an older version could not decode it.
+    pub fn lack_of_namespaces(&self) -> Option<String> {
+        self.with(|it| lack_of_namespaces(&it.replica))
+    }
+
+    /// Estimates the size of the Redis keys that are not in the list of caches, from a sample.
+    ///
+    /// # Errors
+    /// The data can't be read.
+    pub async fn bytes_outside_caches(&self) -> Result<u64, Error> {
+        let caches = self.caches();
+        let databases = Vec::from_iter(self.status().databases.iter().map(|(db, ..)| *db));
+        let state = self.with(|it| it.replica.keyspace().freeze());
+        self.run_sampling(move || state.bytes_outside(&caches, &databases)).await
+    }
+
     /// Returns the highest-numbered slots that hold about half of the data in `slots`, and the
     /// total bytes in `slots`. Returns `None` for fewer than two slots. This samples a few keys per
     /// slot, which takes seconds with the disk engine.
@@ -50,13 +77,21 @@ impl Node {
     /// # Errors
     /// The data can't be read.
     pub async fn upper_half(&self, slots: Slots) -> Result<Option<(Slots, u64)>, Error> {
-        let (state, lane) =
-            self.with(|it| (it.replica.keyspace().freeze(), it.local.env.tasks.lane("halves")));
+        let state = self.with(|it| it.replica.keyspace().freeze());
+        let namespace = self.with(|it| it.replica.catalog().keys().namespace);
+        self.run_sampling(move || state.upper_half(namespace, &slots)).await
+    }
+
+    async fn run_sampling<T: Send + 'static>(
+        &self,
+        sample: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, Error> {
+        let lane = self.with(|it| it.local.env.tasks.lane("halves"));
         let (found, answer) = oneshot::channel();
         // Ignore a failed send, because the caller may have stopped waiting.
-        lane.submit(Box::new(move || drop(found.send(state.upper_half(&slots)))));
-        let half = answer.await.map_err(|_| Error::not_applied("the node stopped"))?;
-        half.map_err(|error| Error::not_applied(format!("the data can't be read: {error}")))
+        lane.submit(Box::new(move || drop(found.send(sample()))));
+        let result = answer.await.map_err(|_| Error::not_applied("the node stopped"))?;
+        result.map_err(|error| Error::not_applied(format!("the data can't be read: {error}")))
     }
 }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use quorate_api::AdminReply;
+use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::shards::{ShardId, Split};
 use quorate_consensus::{Change, Group, MemberChange};
 use quorate_replica::Replica;
@@ -184,7 +185,8 @@ fn next_step(replica: &Replica, own: ShardId, layout: &Layout, now_ms: u64) -> O
         (None | Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }), _) => {
             let plan = newer_plan?;
             let has_old_learners = replica.members().forking().next().is_some();
-            if plan.parent != own || has_old_learners {
+            let has_format = plan.is_slots_only() || replica.format() >= NAMESPACES_FORMAT;
+            if plan.parent != own || has_old_learners || !has_format {
                 return None;
             }
             Step::Begin(plan.clone())

@@ -8,7 +8,7 @@
 
 use std::path::Path;
 
-use quorate_api::shards::{ShardId, Slots};
+use quorate_api::shards::{Ownership, ShardId};
 use quorate_env::Env;
 use quorate_node::directory::{WORKSHOP, is_recovering};
 use quorate_node::shards::{Stage, directory_of};
@@ -17,6 +17,7 @@ use super::{
     NewCluster, RecoverError, StoredState, Survivor, Tell, open_identity, shards, stored,
     take_place, unusable,
 };
+use crate::owners;
 
 fn refused(why: String) -> RecoverError {
     RecoverError::Io(std::io::Error::other(why))
@@ -42,20 +43,27 @@ fn read(
     Ok([root, found])
 }
 
-/// The slots of `shard`, if `found` may become its only member.
-fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Slots, RecoverError> {
+/// Returns the record of `shard` in the root's map, if `found` may become the shard's only member.
+fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Ownership, RecoverError> {
     let (of_root, own) = (root.machine.catalog(), found.machine.catalog());
     let layout = of_root.layout().cloned().unwrap_or_default();
     let is_split = layout.split.as_ref().is_some_and(|it| [it.parent, it.child].contains(&shard));
-    let Some(slots) = layout.map.slots(shard).filter(|_| !is_split) else {
+    let Some(owner) = layout.map.owner(shard).filter(|_| !is_split) else {
         return Err(refused(format!(
-            "shard {shard} is involved in an unfinished split, so the ownership of its slots is \
+            "shard {shard} is involved in an unfinished split, so the ownership of its keys is \
              uncertain. Abandon the split with `quorate shard adopt`, or recover the whole cluster"
         )));
     };
-    let given = own.split().filter(|it| matches!(it.stage, Stage::Made { .. }));
-    let (had, given) = (own.slots(), given.map(|it| it.plan.slots.clone()).unwrap_or_default());
-    if slots.filter(|slot| !had.contains(slot) && !given.contains(slot)).count() > 0 {
+    // A parent stores the child's keys until the split ends. The parent may take those keys back
+    // only if this copy of the root group is recent enough to know the outcome of the split.
+    let given = own
+        .split()
+        .filter(|it| matches!(it.stage, Stage::Made { .. }) && it.plan.number <= layout.version);
+    let has_all_keys = own.ownership().is_some_and(|record| match given {
+        Some(split) => owners::covers(&split.plan.revert(record), owner),
+        None => owners::covers(record, owner),
+    });
+    if !has_all_keys {
         return Err(unusable(format!(
             "this node's copy of the root group is outdated: it is missing a split of shard \
              {shard}"
@@ -80,7 +88,7 @@ fn check([root, found]: &[StoredState; 2], shard: ShardId) -> Result<Slots, Reco
             left.join(", ")
         )));
     }
-    Ok(slots.clone())
+    Ok(owner.clone())
 }
 
 /// As [`look`](super::look), for one shard of the machine in `dir`. The notes say what prevents its
@@ -118,8 +126,8 @@ pub async fn recover_shard(
         return take_place(env, &below, &below.join(WORKSHOP));
     }
     let states = read(env, dir, ShardId(shard), tell)?;
-    let (slots, [_root, mut found]) = (check(&states, ShardId(shard))?, states);
-    found.machine.settle_shard(&slots).map_err(unusable)?;
+    let (owner, [_root, mut found]) = (check(&states, ShardId(shard))?, states);
+    found.machine.settle_shard(&owner).map_err(unusable)?;
     let identity = found.identity.clone();
     found.renew(env, &below, (identity, false), tell).await?;
     take_place(env, &below, &below.join(WORKSHOP))

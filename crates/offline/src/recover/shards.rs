@@ -7,14 +7,16 @@
 //!
 //! The shard states can therefore date from before, during or after a split, in any combination. A
 //! child always has a higher number than its parent, so shards are read in descending order, and
-//! each slot goes to the first shard that owns it. The result is the new shard map.
+//! each prefix, and each slot of a namespace, goes to the first shard that owns it. The new shard
+//! map consists of the resulting records, so the map and the shards agree on every version.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_api::shards::{ShardId, ShardMap, Slots};
+use quorate_api::shards::{Ownership, ShardId, ShardMap, Split};
 use quorate_consensus::peers::ClusterId;
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, NodeId, SnapshotMark};
 use quorate_env::Env;
 use quorate_env::disk::read_file;
@@ -23,6 +25,7 @@ use quorate_node::identity::{self, FILE, Identity};
 use quorate_node::shards::{Layout, SplitWish, Stage, cluster_of_shard, directory_of, shards_in};
 
 use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
+use crate::owners;
 
 /// Where a shard's new state is built. No start looks there: it counts only once the root's is
 /// complete.
@@ -69,15 +72,15 @@ pub(super) fn read(
     Err(unusable(format!("{} {why}", dir.display())))
 }
 
-/// Reads the shards below a root, and gives each slot to one of them.
+/// Reads the shards below a root, and gives each key to one of them.
 struct Shards<'a> {
     env: &'a Env,
     dir: &'a Path,
     root: &'a StoredState,
     layout: Arc<Layout>,
     unread: Vec<ShardId>,
-    /// The slots of those that were read, and the split that has made each.
-    found: BTreeMap<ShardId, (Slots, Option<u64>)>,
+    /// The new records of the shards that were read, and the split that has made each.
+    found: BTreeMap<ShardId, (Ownership, Option<u64>)>,
     /// Why the others can't be used.
     faults: BTreeMap<ShardId, String>,
     notes: Vec<String>,
@@ -93,17 +96,17 @@ impl<'a> Shards<'a> {
         Ok(Self { env, dir, root, layout, unread, found, faults, notes })
     }
 
-    /// The next state that can be used, with the slots that it gets.
-    fn next(&mut self, tell: Tell<'_>) -> Result<Option<(StoredState, Slots)>, RecoverError> {
+    /// The next state that can be used, with its new record.
+    fn next(&mut self, tell: Tell<'_>) -> Result<Option<(StoredState, Ownership)>, RecoverError> {
         while let Some(shard) = self.unread.pop() {
             let checked = read(self.env, self.dir, (self.root, shard), tell)
                 .and_then(|found| found.check(tell).map(|_| found));
             let why = match checked {
                 Ok(found) => {
-                    let slots = self.slots_of(&found)?;
+                    let owner = self.ownership_of(&found)?;
                     let origin = found.identity.origin.map(|origin| origin.split);
-                    self.found.insert(shard, (slots.clone(), origin));
-                    return Ok(Some((found, slots)));
+                    self.found.insert(shard, (owner.clone(), origin));
+                    return Ok(Some((found, owner)));
                 }
                 Err(error @ RecoverError::Io(_)) => return Err(error),
                 Err(RecoverError::Unusable(why)) => why,
@@ -114,9 +117,23 @@ impl<'a> Shards<'a> {
         Ok(None)
     }
 
-    /// Those of its own that no child has. It takes back those of a child that has not begun.
-    fn slots_of(&mut self, parent: &StoredState) -> Result<Slots, RecoverError> {
-        let (own, mut taken_back) = (parent.machine.catalog().slots(), Slots::default());
+    /// Returns the keys of `shard` that no newer shard has, including those of an abandoned split.
+    fn ownership_of(&mut self, shard: &StoredState) -> Result<Ownership, RecoverError> {
+        let record = shard.machine.catalog().ownership().expect("`read` accepts only shards");
+        let own = self.abandon_split(shard)?.map_or_else(|| record.clone(), |it| it.revert(record));
+        self.found.values().map(|(newer, _)| newer).try_fold(own, owners::subtract).ok_or_else(
+            || {
+                unusable(format!(
+                    "the prefixes of shard {} contradict the other shards",
+                    record.shard
+                ))
+            },
+        )
+    }
+
+    /// Abandons the split of `parent` if the child has not started. Returns the plan if the parent
+    /// has already released the keys, and must take them back.
+    fn abandon_split(&mut self, parent: &StoredState) -> Result<Option<Split>, RecoverError> {
         if let Some(SplitRecord { plan, stage }) = parent.machine.catalog().split() {
             let (child, of_child) = (plan.child, self.found.get(&plan.child));
             if *stage == Stage::Cancelled && of_child.is_some_and(|it| it.1 == Some(plan.number)) {
@@ -132,22 +149,22 @@ impl<'a> Shards<'a> {
                     plan.parent.name(),
                     plan.machines.join(", ")
                 ));
-                taken_back = plan.slots.clone();
+                return Ok(matches!(stage, Stage::Made { .. }).then(|| plan.clone()));
             }
         }
-        let is_taken = |slot| self.found.values().any(|(slots, _)| slots.contains(slot));
-        Ok(Slots::all().filter(|it| (own.contains(it) || taken_back.contains(it)) && !is_taken(it)))
+        Ok(None)
     }
 
     /// After the last one: the map, or the shards that are missing.
     fn map(&mut self) -> Result<Result<ShardMap, Vec<(u16, String)>>, RecoverError> {
-        self.slots_of(self.root)?;
+        self.abandon_split(self.root)?;
         let highest = self.found.keys().next_back().map_or(0, |shard| shard.0);
         let count = highest.max(self.layout.map.count());
         let absent = (1..=count).filter(|shard| !self.found.contains_key(&ShardId(*shard)));
         let mut absent = Vec::from_iter(absent);
         if absent.is_empty() {
-            if let Some(map) = ShardMap::new(self.found.values().map(|it| it.0.clone()).collect()) {
+            let records = self.found.values().map(|(owner, _)| owner.clone());
+            if let Some(map) = ShardMap::of_owners(records.collect()) {
                 let unused = self.faults.iter();
                 self.notes.extend(
                     unused.map(|(it, why)| {
@@ -156,7 +173,7 @@ impl<'a> Shards<'a> {
                 );
                 return Ok(Ok(map));
             }
-            // A shard has given slots to a child that this root has not heard of.
+            // A shard has given keys to a child that this root has not heard of.
             absent.push(count + 1);
         }
         Ok(Err(absent.into_iter().map(|shard| (shard, self.why_missing(ShardId(shard)))).collect()))
@@ -219,11 +236,18 @@ pub(super) async fn prepare(
     let mut shards = Shards::of(env, dir, root)?;
     let count = u16::try_from(shards.unread.len()).unwrap_or(u16::MAX);
     let member = Member { name: new.name.clone(), instance: new.instance, ..Member::default() };
-    while let Some((mut found, slots)) = shards.next(tell)? {
+    while let Some((mut found, mut owner)) = shards.next(tell)? {
         let shard = ShardId(found.identity.shard);
         let ((index, term), workshop) = (found.jump(), directory_of(dir, shard).join(WORKSHOP));
         let mark = SnapshotMark { index, term, configuration: Configuration::of_one(NODE) };
-        found.machine.settle_shard(&slots).map_err(unusable)?;
+        if planted::is(Planted::RecoveryKeepsPrefixTwice) {
+            let catalog = found.machine.catalog();
+            owner.namespaces = match catalog.split() {
+                Some(split) if split.stage.is_open() => Arc::clone(&split.plan.namespaces),
+                _ => catalog.keys().namespaces,
+            };
+        }
+        found.machine.settle_shard(&owner).map_err(unusable)?;
         found
             .machine
             .bootstrap_beyond(index, NODE, &member, env.clock.wall_ms())

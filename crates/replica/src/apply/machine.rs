@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
-use quorate_api::shards::{ShardMap, Slots};
+use quorate_api::shards::{Ownership, ShardMap};
 use quorate_api::{Answer, CommandId, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{
@@ -324,18 +324,18 @@ impl Machine {
         Ok(())
     }
 
-    /// Before a restore or a recovery: ends any split, and leaves this shard with `slots`. If it
-    /// has others now, its keys are counted.
+    /// Before a restore or a recovery: ends any split, and gives this shard the record `owner`. If
+    /// that changes the shard's keys, they are counted.
     ///
     /// # Errors
     /// The engine failed.
-    pub fn settle_shard(&mut self, slots: &Slots) -> Result<(), ApplyError> {
+    pub fn settle_shard(&mut self, owner: &Ownership) -> Result<(), ApplyError> {
         self.keyspace.begin_beyond(Moment {
             index: self.applied().next().0,
             timestamp_ms: 0,
             seed: 0,
         });
-        self.catalog.settle(&mut self.keyspace, slots)?;
+        self.catalog.settle(&mut self.keyspace, owner)?;
         self.keyspace.finish()?;
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
+use quorate_api::namespace::NAMESPACES_FORMAT;
+use quorate_api::shards::{KeySet, ShardMap, Slots, Split};
 use quorate_consensus::Index;
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::planted::{self, Planted};
@@ -26,43 +27,69 @@ impl Catalog {
         self.forked_at
     }
 
-    /// The slots that this group serves. A root, or a cluster without shards, has all or none.
-    pub fn slots(&self) -> Slots {
+    /// Returns the Redis keys that this group serves. A root group, or an unsharded cluster, has
+    /// either all keys or none.
+    pub fn keys(&self) -> KeySet {
         match self.ownership() {
-            Some(owner) => owner.slots.clone(),
-            None if self.layout().is_none() || self.has_all_keys() => Slots::all(),
-            None => Slots::default(),
+            Some(owner) => owner.keys(),
+            None if self.layout().is_none() || self.has_all_keys() => KeySet::all(),
+            None => KeySet::default(),
         }
     }
 
-    /// Makes this a group with `slots` that knows of no split. Its other keys are removed later.
+    /// Returns the slots that this group serves in its namespace.
+    pub fn slots(&self) -> Slots {
+        self.keys().slots
+    }
+
+    /// Makes this group the shard `owner` without a split in progress. Housekeeping removes the
+    /// group's other keys later.
     pub(crate) fn settle(
         &mut self,
         keyspace: &mut Keyspace,
-        slots: &Slots,
+        owner: &Ownership,
     ) -> Result<(), EngineError> {
-        // The same slots may be cut into other ranges.
-        if self.slots().filter(|_| true) != slots.filter(|_| true) {
-            self.keep(keyspace, slots.clone())?;
+        // This state can be older than the namespaces, which come from the states of other groups.
+        if !owner.namespaces.is_slots_only() {
+            self.raise_format(keyspace, NAMESPACES_FORMAT)?;
         }
+        if !self.keys().has_same_keys(&owner.keys()) {
+            keyspace.keep_only(&owner.keys(), false)?;
+        }
+        if self.ownership() != Some(owner) {
+            self.set_shards(keyspace, ShardRecord::Shard(owner.clone()))?;
+        }
+        self.forget_split(keyspace)
+    }
+
+    fn forget_split(&mut self, keyspace: &mut Keyspace) -> Result<(), EngineError> {
         keyspace.remove_foreign()?;
         (self.split, self.forked_at) = (None, Index(0));
         [split::RECORD, split::FORKED].iter().try_for_each(|name| keyspace.system_delete(name))
     }
 
-    /// The same for a root, whose layout has only `map` afterwards. Without shards it has none.
+    /// Like [`Catalog::settle`] for the root group, whose layout then consists only of `map`. An
+    /// empty map removes the layout.
     pub(crate) fn settle_root(
         &mut self,
         keyspace: &mut Keyspace,
         map: &ShardMap,
     ) -> Result<(), EngineError> {
+        if !map.namespaces().is_slots_only() {
+            self.raise_format(keyspace, NAMESPACES_FORMAT)?;
+        }
+        let keys = if map.count() == 0 { KeySet::all() } else { KeySet::default() };
+        if self.keys() != keys {
+            keyspace.keep_only(&keys, true)?;
+        }
+        self.forget_split(keyspace)?;
         if map.count() == 0 {
-            self.settle(keyspace, &Slots::all())?;
             self.shards = None;
             return keyspace.system_delete(shards::RECORD);
         }
-        self.settle(keyspace, &Slots::default())?;
-        let layout = Layout { version: 1, map: Arc::new(map.clone()), ..Layout::default() };
+        // Future splits take their numbers from this version, and must exceed every shard's.
+        let version = map.owners().iter().map(|owner| u64::from(owner.version)).fold(1, u64::max);
+        let layout = Layout { version, map: Arc::new(map.clone()), ..Layout::default() };
         self.set_shards(keyspace, ShardRecord::Root(Arc::new(layout)))
     }
 
@@ -77,20 +104,12 @@ impl Catalog {
         self.shard_map().is_some_and(|map| map.count() == 0) && !self.has_given_all_keys()
     }
 
-    /// True if this group has the slots of `plan`, and, if it is a shard, others.
+    /// Returns true if this group owns the keys that `plan` moves and, if it is a shard, others.
     pub fn can_split(&self, plan: &Split) -> bool {
-        let Some(Ownership { shard, slots }) = self.ownership() else {
-            return plan.parent == ShardId::ROOT
-                && plan.slots == Slots::all()
-                && self.has_all_keys();
-        };
-        let left = self.slots_without(plan).count();
-        *shard == plan.parent && left > 0 && left + plan.slots.count() == slots.count()
-    }
-
-    fn slots_without(&self, plan: &Split) -> Slots {
-        let left = |owner: &Ownership| owner.slots.filter(|slot| !plan.slots.contains(slot));
-        self.ownership().map(left).unwrap_or_default()
+        match self.ownership() {
+            Some(owner) => plan.divide(owner).is_some(),
+            None => plan.first_shard().is_some() && self.has_all_keys(),
+        }
     }
 
     pub(super) fn take_step(
@@ -103,13 +122,26 @@ impl Catalog {
         let plan = plan.or(before.as_ref().map(|record| &record.plan));
         let stage = step.after(before.as_ref().map(|record| record.stage), index);
         let (Some(plan), Some(stage)) = (plan, stage) else { return Ok(()) };
-        let left = self.slots_without(plan);
+        // The parent's record from before the split. The root group has no such record.
+        let undivided = self.ownership().map(|owner| plan.revert(owner));
+        let halves = match &undivided {
+            Some(owner) => plan.divide(owner).map(|(left, child)| (Some(left), child)),
+            None => plan.first_shard().map(|child| (None, child)),
+        };
+        // The leader checks `can_split` first. Like any impossible step, another plan has no effect.
+        let Some((left, child)) = halves else { return Ok(()) };
         match step {
             // With these counts, SPLIT and FORK take no time, however many keys there are.
-            Step::Begin(_) => keyspace.count_slots(&[left, plan.slots.clone()]),
+            Step::Begin(_) => {
+                let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
+                keyspace.count_keys(&[kept, child.keys()]);
+            }
             Step::Join(node, member) => self.members.add_forking(*node, member.clone()),
             Step::Split { .. } => {
-                self.keep(keyspace, left)?;
+                match left {
+                    Some(left) => self.keep(keyspace, left)?,
+                    None => keyspace.keep_only(&KeySet::default(), true)?,
+                }
                 if planted::is(Planted::RemovalBeforeSplitEnds) {
                     keyspace.remove_foreign()?;
                 }
@@ -120,30 +152,28 @@ impl Catalog {
                 put_varint(&mut bytes, index.0);
                 keyspace.system_put(split::FORKED, bytes.into())?;
                 self.forked_at = index;
-                let owner = Ownership { shard: plan.child, slots: Slots::default() };
-                self.shards = Some(ShardRecord::Shard(owner));
-                self.keep(keyspace, plan.slots.clone())?;
+                self.keep(keyspace, child)?;
             }
             Step::End => {}
-            Step::Cancel => keyspace.count_slots(&[]),
-            Step::Adopt => {
-                let is_kept = |slot| left.contains(slot) || plan.slots.contains(slot);
-                self.keep(keyspace, Slots::all().filter(is_kept))?;
-            }
+            Step::Cancel => keyspace.count_keys(&[]),
+            Step::Adopt => match undivided {
+                Some(owner) => self.keep(keyspace, owner)?,
+                None => keyspace.keep_only(&KeySet::all(), true)?,
+            },
         }
         if matches!(step, Step::Fork | Step::End | Step::Adopt) {
+            if planted::is(Planted::RemovalByShortestPrefix) && self.ownership().is_some() {
+                keyspace.keep_only(&super::planted::by_shortest_prefix(&self.keys()), false)?;
+            }
             keyspace.remove_foreign()?;
         }
         let record = self.split.insert(Arc::new(SplitRecord { plan: plan.clone(), stage }));
         keyspace.system_put(split::RECORD, record.encode())
     }
 
-    /// From here on this group has these slots. The root has all Redis keys, or none.
-    fn keep(&mut self, keyspace: &mut Keyspace, slots: Slots) -> Result<(), EngineError> {
-        let Some(shard) = self.ownership().map(|owner| owner.shard) else {
-            return keyspace.keep_only(&slots, slots.count() > 0, true);
-        };
-        keyspace.keep_only(&slots, shard == ShardId::FIRST, false)?;
-        self.set_shards(keyspace, ShardRecord::Shard(Ownership { shard, slots }))
+    /// Makes this group the shard `owner`, and hides all other keys.
+    fn keep(&mut self, keyspace: &mut Keyspace, owner: Ownership) -> Result<(), EngineError> {
+        keyspace.keep_only(&owner.keys(), false)?;
+        self.set_shards(keyspace, ShardRecord::Shard(owner))
     }
 }

@@ -1,6 +1,7 @@
 //! Extracts the writes from a log entry, for archive searches and for the node that writes the log
 //! archive.
 
+use quorate_api::scope::Scope;
 use quorate_api::{Args, Spec};
 use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
@@ -31,6 +32,8 @@ pub struct Logged<'a> {
     pub args: Args<'a>,
     /// What it was a part of.
     pub within: Within,
+    /// The scope that the router gave the request, or `None` in an unsharded cluster.
+    pub scope: Option<Scope>,
 }
 
 /// True for a change of members.
@@ -73,8 +76,15 @@ pub fn each_write(entry: &LogEntry, take: &mut dyn FnMut(Logged<'_>)) -> Result<
             Part::Tried { .. } => Within::Script,
             _ => Within::Nothing,
         };
+        let scope = parts.conditions().scope.map(|full| full.scope);
         for command in part.commands().iter().filter(|command| command.spec.is_write()) {
-            take(Logged { db: command.db, spec: command.spec, args: parts.args(command), within });
+            take(Logged {
+                db: command.db,
+                spec: command.spec,
+                args: parts.args(command),
+                within,
+                scope,
+            });
         }
     }
     Ok(())

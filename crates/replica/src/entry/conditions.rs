@@ -2,17 +2,15 @@
 //! if they still hold when it is applied.
 
 use quorate_api::acl::AclVersion;
-use quorate_api::scope::Scope;
-use quorate_api::slot::SLOTS;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::scope::FullScope;
 use quorate_consensus::codec::put_varint;
 
 use super::{ACL_VERSION, EntryError, Parts, SCOPE};
 
-/// The numbers that stand for scopes without slots.
-const DATABASES: u16 = SLOTS;
-const ROOT: u16 = SLOTS + 1;
-const SHARD: u16 = SLOTS + 2;
+/// The size of a scope with its tag, without and with a namespace and a version.
 const SCOPE_BYTES: usize = 5;
+const QUALIFIED_SCOPE_BYTES: usize = 10;
 
 /// [`Parts`] reads them and their request as one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +18,7 @@ pub(crate) struct Conditions {
     /// The rights under which it was checked.
     pub(crate) acl_version: AclVersion,
     /// What the group must own. Only the requests of a router have one.
-    pub(crate) scope: Option<Scope>,
+    pub(crate) scope: Option<FullScope>,
 }
 
 impl Conditions {
@@ -35,14 +33,12 @@ impl Conditions {
             put_varint(out, self.acl_version.0);
         }
         if let Some(scope) = self.scope {
-            let [[a, b], [c, d]] = match scope {
-                Scope::Slots { first, last } => [first, last],
-                Scope::Shard { slots } => [SHARD, slots],
-                Scope::Databases => [DATABASES; 2],
-                Scope::Root => [ROOT; 2],
-            }
-            .map(u16::to_le_bytes);
+            let [[a, b], [c, d]] = scope.numbers().map(u16::to_le_bytes);
             out.extend_from_slice(&[SCOPE, a, b, c, d]);
+            if scope.is_qualified() {
+                out.push(scope.namespace.number());
+                out.extend_from_slice(&scope.version.to_le_bytes());
+            }
         }
     }
 
@@ -55,7 +51,16 @@ impl Conditions {
             [SCOPE, ..] => 0,
             _ => return 0,
         };
-        if part.get(rights) == Some(&SCOPE) { part.len().min(rights + SCOPE_BYTES) } else { rights }
+        let scope = match part.get(rights..) {
+            Some(&[SCOPE, low, high, ..])
+                if u16::from_le_bytes([low, high]) & FullScope::QUALIFIED != 0 =>
+            {
+                QUALIFIED_SCOPE_BYTES
+            }
+            Some([SCOPE, ..]) => SCOPE_BYTES,
+            _ => 0,
+        };
+        part.len().min(rights + scope)
     }
 }
 
@@ -69,15 +74,22 @@ impl Parts<'_> {
         }
         if kind == SCOPE {
             let mut number = || Ok::<_, EntryError>(u16::from_le_bytes([self.u8()?, self.u8()?]));
-            conditions.scope = Some(match (number()?, number()?) {
-                (DATABASES, DATABASES) => Scope::Databases,
-                (SHARD, slots) => Scope::Shard { slots },
-                (ROOT, ROOT) => Scope::Root,
-                (first, last) if first <= last && last < SLOTS => Scope::Slots { first, last },
-                _ => return Err(self.wrong("scope")),
-            });
+            let first = number()?;
+            let second = number()?;
+            let scope =
+                FullScope::from_numbers(first, second).ok_or_else(|| self.wrong("scope"))?;
+            let is_qualified = first & FullScope::QUALIFIED != 0;
+            conditions.scope = Some(if is_qualified { self.qualify(scope)? } else { scope });
             kind = self.u8()?;
         }
         Ok((conditions, kind))
+    }
+
+    /// Reads the namespace and the version of `scope`.
+    #[inline(never)]
+    fn qualify(&mut self, scope: FullScope) -> Result<FullScope, EntryError> {
+        let namespace = NamespaceId::new(self.u8()?.into()).ok_or_else(|| self.wrong("scope"))?;
+        let version = u32::from_le_bytes([self.u8()?, self.u8()?, self.u8()?, self.u8()?]);
+        Ok(FullScope { namespace, version, ..scope })
     }
 }

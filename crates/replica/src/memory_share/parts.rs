@@ -3,9 +3,13 @@
 //!
 //! A replica may use all memory that the other replicas leave free. When the node is full, the
 //! largest shards evict keys until they reach a common size, and smaller shards keep their data.
+//! However, no shard gives up data that is clearly warmer than the node's coldest data
+//! (`docs/decisions/0081`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::profile::{Profile, first_cold_class};
 
 /// A root without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
@@ -27,12 +31,14 @@ pub(super) struct Holding {
     pub(super) kept_bytes: u64,
     /// False for a root that has no key to evict.
     pub(super) evicts: bool,
+    /// True if the member has keys to evict.
+    pub(super) can_evict: bool,
     /// It has no leader.
     pub(super) is_cut_off: bool,
 }
 
 /// What a member asks of its machine, in bytes.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Claim {
     /// What it can't give up.
     kept: u64,
@@ -40,19 +46,31 @@ struct Claim {
     least: u64,
     /// What it gets if there is room: all that it holds, and room to grow.
     most: u64,
+    profile: Option<Profile>,
+    can_evict: bool,
     is_cut_off: bool,
+    is_forking: bool,
+}
+
+impl Claim {
+    /// Returns `least`, raised so that the member keeps all data that is warmer than `cold_class`.
+    fn floor(&self, cold_class: Option<usize>) -> u64 {
+        let (Some(profile), Some(class)) = (&self.profile, cold_class) else { return self.least };
+        self.least + profile.protected_bytes(class).saturating_sub(self.kept)
+    }
 }
 
 impl Holding {
     /// What it asks of a machine that has `limit` for so many `members`.
     fn claim(self, limit: u64, members: u64) -> Claim {
-        let Self { used_bytes: used, kept_bytes: kept, evicts, is_cut_off } = self;
-        if !evicts {
+        let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
+        let (least, most) = if evicts {
+            (kept + limit / members / GROWTH_PART, with_room_to_grow(used, limit, members))
+        } else {
             let least = kept + limit.saturating_sub(kept) / ROOT_GROWTH_PART;
-            return Claim { kept, least, most: least, is_cut_off };
-        }
-        let least = kept + limit / members / GROWTH_PART;
-        Claim { kept, least, most: with_room_to_grow(used, limit, members), is_cut_off }
+            (least, least)
+        };
+        Claim { kept, least, most, profile: None, can_evict, is_cut_off, is_forking: false }
     }
 }
 
@@ -69,7 +87,14 @@ impl Claims {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, Claim::default());
-        Part { claims: self.clone(), number, own: Holding::default(), heeds_cut_off: false }
+        Part {
+            claims: self.clone(),
+            number,
+            own: Holding::default(),
+            heeds_cut_off: false,
+            profile: None,
+            is_forking: false,
+        }
     }
 }
 
@@ -81,14 +106,33 @@ pub(super) struct Part {
     own: Holding,
     /// True if it makes room for members that have no leader.
     pub(super) heeds_cut_off: bool,
+    /// How cold the member's data is. `None` without eviction, and while the node has much room.
+    pub(super) profile: Option<Profile>,
+    /// True for the learner of a split.
+    pub(super) is_forking: bool,
 }
 
 impl Part {
     /// Notes what it holds. The others make room for that only if it `counts`.
     pub(super) fn tell(&mut self, holding: Holding, counts: bool, limit: u64, members: u64) {
         self.own = holding;
-        let claim = if counts { holding.claim(limit, members) } else { Claim::default() };
+        let claim = if counts { self.claim(limit, members) } else { Claim::default() };
         self.claims.lock().insert(self.number, claim);
+    }
+
+    fn claim(&self, limit: u64, members: u64) -> Claim {
+        let mut claim = self.own.claim(limit, members);
+        claim.is_forking = self.is_forking;
+        if self.own.evicts {
+            claim.profile = self.profile.as_ref().map(|it| it.keeping(self.own.kept_bytes));
+        }
+        claim
+    }
+
+    /// True if another member on the node has both a leader and keys to evict.
+    pub(super) fn can_others_evict(&self) -> bool {
+        let all = self.claims.lock();
+        all.iter().any(|(it, claim)| *it != self.number && claim.can_evict && !claim.is_cut_off)
     }
 
     /// The most that its data may take, once the others have evicted what they must.
@@ -96,13 +140,24 @@ impl Part {
         if limit == u64::MAX {
             return limit;
         }
+        let own = self.claim(limit, members);
         let (all, step) = (self.claims.lock(), step(limit, members));
         let others = || {
             let others = all.iter().filter(|(it, _)| **it != self.number).map(|(_, claim)| claim);
             others.filter(|claim| self.heeds_cut_off || !claim.is_cut_off)
         };
+        let cold_class = cold_class(&Vec::from_iter(others().chain([&own])), limit);
+        // A member without cold data may displace all cold data of the others. Its part must
+        // include that memory in advance, or a leader that outruns the reports evicts warm keys.
+        let is_warm = own.profile.as_ref().zip(cold_class).is_some_and(|(profile, class)| {
+            profile.bytes_from(class) <= limit / members / GROWTH_PART
+        });
+        let ranges = Vec::from_iter(others().map(|claim| {
+            let floor = claim.floor(cold_class);
+            (floor, if is_warm { floor } else { claim.most })
+        }));
         let fits = |size: u64| {
-            let taken = others().map(|it| size.min(it.most).max(it.least));
+            let taken = ranges.iter().map(|(floor, most)| size.min(*most).max(*floor));
             taken.fold(size, u64::saturating_add) <= limit
         };
         // A bisection for the largest common size, in steps.
@@ -112,9 +167,19 @@ impl Part {
             (low, high) = if fits(middle * step) { (middle, high) } else { (low, middle - 1) };
         }
         let left = others().fold(limit, |left, it| left.saturating_sub(it.kept));
-        let least = self.own.claim(limit, members).least;
+        let least = own.floor(cold_class);
         (low * step).max(least - least % step).min(left).max(1)
     }
+}
+
+/// Returns the warmest class that may be evicted, or `None` if only sizes decide.
+fn cold_class(claims: &[&Claim], limit: u64) -> Option<usize> {
+    let profiles = Vec::from_iter(claims.iter().filter_map(|claim| claim.profile.as_ref()));
+    let claimed = claims.iter().map(|claim| claim.most).fold(0, u64::saturating_add);
+    let class = first_cold_class(&profiles, claimed.saturating_sub(limit))?;
+    // The learner of a split shrinks only with its parent, so both must get the same part, although
+    // the learner's new usage table makes the same keys look warmer.
+    Some(if claims.iter().any(|claim| claim.is_forking) { 0 } else { class })
 }
 
 /// The most that a leader may fill now, if that was `before`, it holds `held`, and its fullest

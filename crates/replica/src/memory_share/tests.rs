@@ -1,6 +1,8 @@
 //! Tests how replicas share a node's memory, with fixed examples and with random writers that
 //! outpace eviction.
 
+mod coldness;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -12,7 +14,7 @@ const LIMIT: u64 = 1000 * MIB;
 
 /// So many MiB under a `volatile` policy.
 fn data(held: u64, can_evict: bool) -> Data {
-    Data { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, is_volatile: true }
+    Data { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, spares_keys: true }
 }
 
 fn at(seconds: u64) -> Mono {
@@ -137,7 +139,7 @@ fn what_a_shard_could_not_evict_is_forgotten_unless_it_is_seen_again() {
         large.0.tell(data(900, can_evict), 0);
         assert_eq!(other.0.limit(true) / MIB, left, "after {seconds} s");
     }
-    large.0.tell(Data { is_volatile: false, ..data(900, false) }, 0);
+    large.0.tell(Data { spares_keys: false, ..data(900, false) }, 0);
     assert_eq!(other.0.limit(true) / MIB, 499, "a policy that comes next may evict all");
 }
 
@@ -190,6 +192,7 @@ impl Shard {
     /// What it does after each entry and at each tick.
     fn look(&mut self) {
         let (used_bytes, own_bytes) = (self.held(), self.held());
+        self.share.resize_profile(|| Some(own_bytes));
         self.share.tell(Data { used_bytes, own_bytes, ..data(0, self.cached > 0) }, 0);
         self.limit = self.share.take_limit(true, true);
     }

@@ -14,7 +14,7 @@ use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
-use crate::local::{Local, RESERVE_BYTES_MIN};
+use crate::local::{self, Local, RESERVE_BYTES_MIN};
 use crate::memory_share::{Level, MemoryShare};
 use crate::propose::carried::Carried;
 use crate::tickets::queue::Attempts;
@@ -39,8 +39,6 @@ pub(crate) struct FreeSpace {
     pub(crate) evictable: u64,
     /// What this node can hold while it tries or applies the entry.
     pub(crate) memory: u64,
-    /// A shard's part of the limit, if it evicts. More in one request would be evicted at once.
-    pub(crate) part: Option<u64>,
     /// The error text for writes beyond the limit.
     pub(crate) why: &'static str,
 }
@@ -167,22 +165,21 @@ impl DataLimit {
         let proposed = writes.proposed_bytes();
         let taken = used.saturating_add(proposed);
         let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve);
-        let has_part = on.memory_share.as_ref().is_some_and(|it| {
-            !it.is_root() && limit < u64::MAX && on.keyspace().eviction_policy().evicts()
-        });
         let mut space = FreeSpace {
             below_limit: free.saturating_sub(proposed),
             below_ceiling: ceiling.saturating_sub(taken),
             memory: on.spare_bytes().max(TRIAL_BYTES_MIN),
             evictable: 0,
-            part: has_part.then_some(limit),
             why: OVER_MEMORY,
         };
         // Eviction takes back what the entry adds, and the next one waits for that if necessary.
         if evicts && on.can_free_memory() {
             space.below_limit = space.below_limit.max(reserve / 2);
             space.below_ceiling = space.below_ceiling.max(reserve);
-            space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);
+            // One request may be as large as without shards, because the other shards evict too.
+            let whole = on.smallest_memory_bytes();
+            space.evictable = (whole / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64)
+                + local::reserve(whole).saturating_sub(reserve);
         }
         if let Some(low) = self.disk {
             let ceiling = low + RESERVE_BYTES_MIN;

@@ -31,7 +31,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::Known;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
-use quorate_api::scope::Scope;
+use quorate_api::scope::FullScope;
 use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
@@ -203,7 +203,7 @@ struct Run<'a, 's, 'c, 't> {
     /// The user of the current part, if the user's rights are limited.
     user: Option<Arc<Known>>,
     /// With shards: the data that the current part may use.
-    scope: Option<Scope>,
+    scope: Option<FullScope>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
     stopwatch: Option<Stopwatch<'c>>,

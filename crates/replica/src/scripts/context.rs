@@ -8,8 +8,10 @@ use quorate_api::acl::Known;
 use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
-use quorate_api::scope::Scope;
+use quorate_api::namespace::Namespaces;
+use quorate_api::scope::{Denial, FullScope};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
+use quorate_consensus::planted::{self, Planted};
 use quorate_script::Flags as Says;
 
 use crate::scripts::node::ScriptNode;
@@ -29,14 +31,16 @@ pub(crate) struct ScriptContext {
     pub(crate) format: u64,
     /// The calling user, if the user's rights are limited.
     pub(crate) user: Option<Arc<Known>>,
-    /// With shards: the data that it may use.
-    pub(crate) scope: Option<Scope>,
+    /// With shards: the data that the script may use, and the table that assigns keys to scopes.
+    pub(crate) scope: Option<(FullScope, Arc<Namespaces>)>,
 }
 
 /// How to handle a call.
 pub(crate) enum Called {
     /// It is answered.
     Answered(Reply),
+    /// The script has left its namespace. The request ends with this error and has no effect.
+    Aborted(Reply),
     /// The keyspace executes it.
     Command(&'static Spec),
     /// It is to be published when the script has taken effect.
@@ -86,6 +90,11 @@ impl ScriptContext {
         match self.find(words) {
             Err(refusal) => Called::Answered(refusal),
             Ok(spec) if spec.is_read() || spec.is_write() => {
+                if self.scope.is_some()
+                    && let Some(denied) = self.check_scope(spec, words)
+                {
+                    return denied;
+                }
                 self.full = self.full.filter(|_| spec.is_read());
                 node.judge_call(self.db, spec, words);
                 Called::Command(spec)
@@ -107,6 +116,18 @@ impl ScriptContext {
                 Called::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
             }
             Ok(spec) => Called::Answered(self.answer(spec, words)),
+        }
+    }
+
+    /// Returns how to handle a call that is outside the script's scope.
+    #[inline(never)]
+    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<Called> {
+        let (scope, namespaces) = self.scope.as_ref()?;
+        let args = OwnedArgs::new(words);
+        match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
+            Denial { reply, aborts_script: false } => Some(Called::Answered(reply)),
+            _ if planted::is(Planted::ScriptLeavesNamespace) => None,
+            Denial { reply, aborts_script: true } => Some(Called::Aborted(reply)),
         }
     }
 
@@ -148,9 +169,6 @@ impl ScriptContext {
         if bytes > COMMAND_BYTES_MAX || words.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
             let text = "string exceeds maximum allowed size (proto-max-bulk-len)";
             return Err(Reply::err(text));
-        }
-        if let Some(scope) = self.scope.filter(|_| spec.is_read() || spec.is_write()) {
-            scope.admit_call(self.db, spec, OwnedArgs::new(words).as_args())?;
         }
         Ok(spec)
     }

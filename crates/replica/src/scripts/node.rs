@@ -10,7 +10,8 @@ use bytes::Bytes;
 use quorate_api::channels::Inquiry;
 use quorate_api::scope::{Need, Scope};
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
-use quorate_api::{Args, OwnedArgs, Reply, Spec, command};
+use quorate_api::traffic::{Observed, ScriptRun, Tap};
+use quorate_api::{Args, Call, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
     pub(crate) lane_lua: LaneLua,
+    pub(crate) tap: Tap,
 }
 
 /// The calls of each command by scripts, and how many have failed. Lanes count, too.
@@ -72,6 +74,8 @@ pub(crate) struct ScriptNode {
     foreign_keys: RefCell<Vec<Vec<u8>>>,
     /// Like `calls`: the scripts that shards would refuse, and how many runs each stands for.
     refused: RefCell<Vec<(CrossSlotKind, u64)>>,
+    /// The name and keys of the running script, if traffic was being watched at its start.
+    tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
     pub(crate) shared: Shared,
 }
 
@@ -107,7 +111,25 @@ impl ScriptNode {
             scope: Cell::new(None),
             foreign_keys: RefCell::default(),
             refused: RefCell::default(),
+            tapped: RefCell::default(),
             shared,
+        }
+    }
+
+    /// Must precede every script, so that its calls can be reported to the [`Tap`].
+    #[inline]
+    pub(crate) fn begin_script(&self, db: u8, spec: &Spec, args: Args<'_>) {
+        let describe = || Box::new((name_of_script(spec, args), ScriptRun::of(db, spec, args)));
+        self.tapped.replace(self.shared.tap.is_active().then(describe));
+    }
+
+    #[cold]
+    fn tap_call(&self, db: u8, spec: &'static Spec, words: &[Bytes]) {
+        if let Some((name, run)) = self.tapped.borrow().as_deref() {
+            let args = OwnedArgs::new(words);
+            let consistency = Consistency::Configured;
+            let call = Call { spec, db, args: args.as_args(), consistency, idempotency: None };
+            self.shared.tap.report(Observed::ScriptCall(name, run, call));
         }
     }
 
@@ -126,7 +148,10 @@ impl ScriptNode {
 
     /// The script that runs calls a command on data.
     #[inline]
-    pub(crate) fn judge_call(&self, db: u8, spec: &Spec, words: &[Bytes]) {
+    pub(crate) fn judge_call(&self, db: u8, spec: &'static Spec, words: &[Bytes]) {
+        if self.shared.tap.is_active() {
+            self.tap_call(db, spec, words);
+        }
         if let Some(scope) = self.scope.get()
             && scope.admit_call(db, spec, OwnedArgs::new(words).as_args()).is_err()
         {

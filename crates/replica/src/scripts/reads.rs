@@ -59,7 +59,7 @@ impl Scripts {
                 full: None,
                 format,
                 user,
-                scope,
+                scope: scope.zip(on.catalog().namespaces().cloned()),
             },
             seed: on.env.rng.next_u64(),
             killed: None,
@@ -138,6 +138,7 @@ impl ScriptRead {
         let (node, killed, seed) = (&self.node, self.killed.as_deref(), self.seed);
         self.seed = seed.wrapping_add(1);
         let (Command { db, spec, .. }, time_us) = (command, around.time_us);
+        node.begin_script(*db, spec, args);
         let judged = around.scope.is_none().then(|| node.begin_judging(*db, spec, args)).flatten();
         let caller = Caller { state, node, around, budget, killed, seed, why: None };
         let lua = limited(lua, self.limits);
@@ -172,6 +173,10 @@ impl Caller<'_> {
         let node = self.node;
         let spec = match self.around.call(words, node) {
             Called::Answered(reply) => return Ok(reply),
+            Called::Aborted(reply) => {
+                self.why = Some(Ok(Read::Reply(reply)));
+                return Err(Halt::Killed);
+            }
             Called::Command(spec) => spec,
             Called::Inquiry(inquiry) => return node.inquire(&inquiry, || self.go_on()),
             Called::Message(_) => unreachable!("a script that only reads publishes nothing"),

@@ -33,6 +33,12 @@ const SLACK_BYTES_MAX: u64 = 1024 * 1024;
 const SWAY_SHARE: u64 = 32;
 /// How long a data size reported by another member stays valid.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
+/// A shard that exceeds its part by the part divided by this waits for `REPORT_DELAY` before it
+/// evicts. After a large write, the followers' reports do not include the new value yet.
+const JUMP_DIVISOR: u64 = 4;
+const REPORT_DELAY: Duration = Duration::from_millis(250);
+/// How long a shard evicts its own keys instead of waiting, after its neighbours were too slow.
+const SELF_RELIANCE: Duration = Duration::from_secs(10);
 
 /// How far the leader's round of eviction has come. One is under way at a time.
 #[derive(Debug, Default)]
@@ -69,6 +75,10 @@ pub(crate) struct Eviction {
     pub(crate) admits_at: Option<u64>,
     /// Since when writes wait for eviction.
     behind_since: Option<Mono>,
+    /// When writes had last waited for half of their timeout.
+    stalled_at: Option<Mono>,
+    /// Since when the shard has been far above its part.
+    jumped_at: Option<Mono>,
     /// When writes last timed out waiting for eviction.
     failed_at: Option<Mono>,
     /// The time up to which the clock of the usage table has been advanced.
@@ -97,6 +107,7 @@ impl Eviction {
             || policy_to_store(on).is_some()
             || on.takes_no_entries()
         {
+            self.behind_since = None;
             return None;
         }
         // A leader with a disk engine can't tell what eviction would free. It uses the size
@@ -143,6 +154,7 @@ impl Eviction {
             self.step = EvictionStep::None;
         }
         (self.lowest, self.admits_at, self.behind_since) = (None, None, None);
+        self.jumped_at = None;
     }
 
     /// The entry at `index`, without clients' writes, and with the victims if there are any.
@@ -183,7 +195,7 @@ impl Eviction {
         }
         let freed_until = self.freed_until.min(applied);
         self.freed_until = freed_until;
-        let limit = on.memory_limit;
+        let Some(limit) = self.target_bytes(on, live.bytes) else { return };
         if live.bytes <= limit || live.applied < freed_until || is_busy {
             return;
         }
@@ -191,6 +203,30 @@ impl Eviction {
         let (frozen, seed) = (on.keyspace().freeze(), on.env.rng.next_u64());
         self.step = EvictionStep::Choosing;
         on.read_elsewhere(move || Job::Victims(frozen.victims(bytes, live.bytes, seed)));
+    }
+
+    /// Returns the size above which keys are evicted, or `None` if no round may begin now.
+    fn target_bytes(&mut self, on: &Local, live_bytes: u64) -> Option<u64> {
+        let Some(share) = &on.memory_share else { return Some(on.memory_limit) };
+        let now = on.now();
+        let jumped_at = self.jumped_at.take().unwrap_or(now);
+        if share.relies_on_neighbours {
+            return None;
+        }
+        if self.behind_since.is_some_and(|since| now.since(since) >= on.settings.patience / 4) {
+            self.stalled_at = Some(now);
+        }
+        if self.stalled_at.is_some_and(|at| now.since(at) < SELF_RELIANCE) {
+            return Some(on.memory_limit);
+        }
+        let part = share.eviction_bytes;
+        if live_bytes.saturating_sub(part) > on.memory_reserve.max(part / JUMP_DIVISOR) {
+            self.jumped_at = Some(jumped_at);
+            if now.since(jumped_at) < REPORT_DELAY {
+                return None;
+            }
+        }
+        Some(part)
     }
 
     /// The lane has chosen.

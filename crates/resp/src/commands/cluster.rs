@@ -40,6 +40,9 @@ impl Session {
             return Reply::err("Command not allowed inside a transaction");
         }
         let topology = self.server.api.topology();
+        if asks("SLOTS") || asks("SHARDS") || asks("NODES") {
+            self.note_slot_map_read(&topology);
+        }
         let masters = topology.masters.iter();
         if asks("INFO") {
             info(&topology)
@@ -102,7 +105,7 @@ fn info(topology: &Topology) -> Reply {
         ("slots_pfail", 0),
         ("slots_fail", (assigned - served) as u64),
         ("known_nodes", masters.iter().flat_map(Master::members).count().max(1) as u64),
-        ("size", masters.iter().filter(|master| !master.slots.is_empty()).count() as u64),
+        ("size", masters.len() as u64),
         ("current_epoch", masters.iter().map(|master| master.epoch).max().unwrap_or_default()),
         ("my_epoch", own.map_or(0, |master| master.epoch)),
     ];
@@ -112,18 +115,15 @@ fn info(topology: &Topology) -> Reply {
 }
 
 /// CLUSTER SLOTS. It must have all members that can serve, because some clients forget the
-/// addresses that they began with. A master without slots has no entry, so it stands there as a
-/// replica of the first one.
+/// addresses that they began with.
 fn slots(masters: &[Master]) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
         Reply::Array(vec![bulk(host), port_number(port), bulk(&member.id), Reply::Map(Vec::new())])
     };
-    let (mut idle, leading): (Vec<_>, Vec<_>) = masters.iter().partition(|it| it.slots.is_empty());
     let mut entries = Vec::new();
-    for master in leading {
-        let replicas = master.replicas.iter().chain(idle.drain(..).map(|it| &it.member));
-        let replicas = replicas.filter(|member| member.has_data_to_offer());
+    for master in masters {
+        let replicas = master.replicas.iter().filter(|member| member.has_data_to_offer());
         let nodes = Vec::from_iter(std::iter::once(&master.member).chain(replicas).map(node));
         let entry = |slots| Reply::Array(range(slots).into_iter().chain(nodes.clone()).collect());
         entries.extend(master.slots.iter().map(entry));

@@ -24,6 +24,9 @@ fn is_left_undone(reply: &Reply) -> bool {
 
 impl Session {
     pub(crate) fn flush_watched(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
+        if self.server.tap.is_active() {
+            self.tap_command(spec, args);
+        }
         let call = |spec, db, args| {
             let consistency = Consistency::Configured;
             OwnedCall { spec, db, args, consistency, idempotency: None }

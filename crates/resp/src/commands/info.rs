@@ -220,6 +220,9 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human(max));
     lines.put("maxmemory_policy", facts.status.eviction.policy.name());
+    if facts.status.can_evict_caches.is_some() {
+        lines.put("has_cache_list", 1);
+    }
     if let Some(usage) = facts.usage.as_ref().filter(|_| used > 0) {
         let hundredths = u128::from(usage.resident_bytes) * 100 / u128::from(used);
         let (whole, part) = (hundredths / 100, hundredths % 100);
@@ -361,6 +364,11 @@ fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
     let slots = Vec::from_iter(facts.status.shards.iter().map(|shard| shard.slots.to_string()));
     if !slots.is_empty() {
         lines.put("shard_slots", slots.join(" "));
+    }
+    let encoded = facts.status.layout.iter().flat_map(|layout| layout.map.encode_namespaces());
+    let digits = Vec::from_iter(encoded.map(|byte| format!("{byte:02x}")));
+    if !digits.is_empty() {
+        lines.put("shard_namespaces", digits.concat());
     }
 }
 

@@ -1,9 +1,13 @@
 //! Implements MULTI, EXEC, DISCARD, WATCH and UNWATCH. The node, not the connection, checks whether
 //! watched keys have changed.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use quorate_api::slot::slot;
 use quorate_api::{
-    Answer, Args, Call, CommandId, Consistency, Error, OwnedCall, Reply, Spec, Transaction, command,
+    Answer, Args, Call, CommandId, Consistency, Error, OwnedCall, Reply, Spec, Transaction, Watch,
+    command,
 };
 
 use crate::blocked::Blocked;
@@ -17,6 +21,9 @@ use crate::translated::import;
 use crate::unread::{overloaded, returns_values};
 use crate::watches::Watches;
 use crate::words::is;
+
+/// Limits the requests that one EXEC submits to check its watched keys.
+const WATCH_CHECKS_MAX: usize = 64;
 
 impl Session {
     pub(crate) fn multi(&mut self) {
@@ -100,12 +107,35 @@ impl Session {
         if due == Due::Write && self.server.unread.is_crowded() && returns_something(&transaction) {
             return self.answer(&Err(overloaded()));
         }
+        if transaction.calls.is_empty() && transaction.watches.len() > 1 && self.has_shards() {
+            transaction.watches = self.check_other_slots(transaction.watches);
+        }
+        if self.server.tap.is_active() {
+            self.tap_transaction(&transaction);
+        }
         self.node.transact(transaction);
         if !splice.is_remote() {
             // The transaction may change the connection (SELECT), but only if it takes effect.
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Multi { splice, due, muted });
+    }
+
+    /// Submits a separate check for each slot of `watches` but one, and returns the remaining
+    /// watches. If all checks pass, no key had changed when EXEC arrived. That is sufficient only
+    /// for a transaction that accesses no data.
+    fn check_other_slots(&mut self, watches: Vec<Watch>) -> Vec<Watch> {
+        let mut by_slot: BTreeMap<(u8, u16), Vec<Watch>> = BTreeMap::new();
+        for watch in watches {
+            by_slot.entry((watch.db, slot(&watch.key))).or_default().push(watch);
+        }
+        let mut groups = by_slot.into_values();
+        let separate = groups.len().min(WATCH_CHECKS_MAX).saturating_sub(1);
+        for watches in groups.by_ref().take(separate) {
+            self.node.transact(Transaction { watches, ..Transaction::default() });
+            self.replies.await_other(Awaited::WatchCheck);
+        }
+        groups.flatten().collect()
     }
 
     pub(crate) fn discard(&mut self) {
@@ -136,6 +166,9 @@ impl Session {
             return self.reply(reply);
         }
         let spec = command::spec(CommandId::Revisions);
+        if self.server.tap.is_active() {
+            self.tap_command(spec, args);
+        }
         let consistency = Consistency::Linearizable;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();

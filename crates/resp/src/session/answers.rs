@@ -142,14 +142,22 @@ impl Session {
                 self.deliver(of, answer, due);
                 self.muted = muted_now;
             }
+            Awaited::WatchCheck => {
+                if !matches!(answer, Ok(Reply::Array(_))) {
+                    self.failed_watch_check = Some(Box::new(answer));
+                }
+            }
             Awaited::Multi { splice, muted, .. }
-                if splice.counts_replicas() && matches!(answer, Ok(Reply::Array(_))) =>
+                if splice.counts_replicas()
+                    && self.failed_watch_check.is_none()
+                    && matches!(answer, Ok(Reply::Array(_))) =>
             {
                 let administering = self.count_replicas();
                 self.blocked = Blocked::Multi { administering, answer, splice, muted };
             }
             Awaited::Multi { splice, due, muted } => {
                 self.muted = muted;
+                let answer = self.failed_watch_check.take().map_or(answer, |failed| *failed);
                 self.deliver_transaction(&splice, answer, due, Self::local);
             }
         }

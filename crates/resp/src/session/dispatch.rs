@@ -43,6 +43,7 @@ impl Session {
             && spec.subcommands.is_empty()
             && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED)
             && !spec.may_wait(args)
+            && !self.may_defer(spec.id)
             && self.multi.is_none()
             && self.watches.is_empty()
             && self.tracking.is_none()
@@ -218,6 +219,10 @@ impl Session {
 
     /// Hands a data command to the node, and awaits its answer.
     fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+        if let Some(reply) = self.deferred_reply(spec.id, args) {
+            self.reply(reply);
+            return Flow::Done;
+        }
         if self.is_crowded_for(spec, args) {
             self.under_way = None;
             return self.refuse(spec, of, Err(overloaded()));
@@ -255,6 +260,9 @@ impl Session {
     /// Hands a data command to the node.
     #[inline]
     pub(crate) fn submit(&mut self, spec: &'static Spec, args: Args<'_>) {
+        if self.server.tap.is_active() {
+            self.tap_command(spec, args);
+        }
         let consistency = Consistency::Configured;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
     }
@@ -298,7 +306,7 @@ impl Session {
         self.await_tracked(read);
     }
 
-    fn has_shards(&self) -> bool {
+    pub(crate) fn has_shards(&self) -> bool {
         !self.server.api.status().shards.is_empty()
     }
 

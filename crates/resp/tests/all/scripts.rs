@@ -98,7 +98,7 @@ impl Script {
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
             // The topology changes.
-            "follower" | "down" | "behind" | "learners" | "cut-off" => {
+            "follower" | "down" | "behind" | "learners" | "cut-off" | "shard-leaders" => {
                 let fake = &self.world.fake;
                 self.world.server.topology_changed();
                 match word {
@@ -106,6 +106,10 @@ impl Script {
                     "down" => fake.down.set(rest.parse().unwrap()),
                     "behind" => fake.behind.set(rest.parse().unwrap()),
                     "learners" => fake.learners.set(rest.parse().unwrap()),
+                    "shard-leaders" => {
+                        let leaders = rest.split(' ').map(|node| node.parse::<u64>().unwrap());
+                        *fake.shard_leaders.borrow_mut() = leaders.collect();
+                    }
                     _ => fake.is_cut_off.set(rest.parse().unwrap()),
                 }
                 self.world.server.topology_changed();
@@ -220,6 +224,7 @@ scripts! {
     client_kill
     client_reply
     cluster
+    cluster_shards
     command
     command_stats
     config

@@ -2,7 +2,7 @@
 //!
 //! The node first freezes the root group (takes a point-in-time view of its data), and then each
 //! shard in the frozen shard map, locally or on another node. A shard rejects the request unless it
-//! owns exactly the slots that this map assigns to it, so the file contains every slot once. The
+//! owns exactly the keys that this map assigns to it, so the file contains every key once. The
 //! node has to retry only in the interval between a SPLIT entry and the update of the shard map.
 
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub(crate) struct PartRequest {
     /// The number of slots that the shard must own. The member rejects the request if the number
     /// differs.
     pub(crate) slots: usize,
+    /// The [version](Holding::version) that the shard must have.
+    pub(crate) version: u32,
     pub(crate) is_remote: bool,
 }
 
@@ -73,7 +75,7 @@ impl PartRequest {
                 node.freeze(self.consistency, reader).await?;
             (holding, encode_part(part), pieces)
         };
-        if holding.slots != self.slots {
+        if holding.slots != self.slots || holding.version != self.version {
             return Err(Error::moved());
         }
         sender.put(head).await?;
@@ -120,7 +122,7 @@ impl Machine {
             }
         }
         Err(Error::not_applied(
-            "a split has removed slots from a shard, but the shard map does not contain the new \
+            "a split has removed keys from a shard, but the shard map does not contain the new \
              shard yet: see `quorate shard list`",
         ))
     }
@@ -137,8 +139,14 @@ impl Machine {
         }
         let mut pending = Vec::new();
         for (shard, slots) in holding.map.iter() {
-            let request =
-                PartRequest { export, consistency, slots: slots.count(), is_remote: false };
+            let version = holding.map.version_of(shard);
+            let request = PartRequest {
+                export,
+                consistency,
+                slots: slots.count(),
+                version,
+                is_remote: false,
+            };
             let machine = self.clone();
             let (sender, response) = oneshot::channel();
             self.0.env.tasks.spawn(Box::pin(async move {

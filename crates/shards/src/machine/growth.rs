@@ -6,16 +6,18 @@
 //! group is the only Raft group.
 
 mod capacity;
+mod checks;
 mod sizes;
+mod target;
 
 use std::cmp::Reverse;
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::api::Administering;
 use quorate_api::growth::{Order, SplitProgress, SplitStep};
-use quorate_api::limits::SHARDS_MAX;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::prefix::Prefix;
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_api::status::Role;
 use quorate_api::{AdminReply, AdminRequest, Api as _, CommandId, Consistency, Error};
@@ -25,13 +27,14 @@ use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS, SplitReport, SplitWish, Stage};
 
 use self::capacity::Capacity;
+use self::checks::Checks;
 pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
 use super::placement::{INSUFFICIENT_DISK, INSUFFICIENT_MEMORY};
 use super::status::describe_layout;
-use super::{Machine, Work, run_on};
+use super::{Machine, Work};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
@@ -42,6 +45,7 @@ pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const IMPORTING: &str = "an import has not finished, and a split would interrupt it. Wait for the \
     import to finish, or abandon it with IMPORT END";
+const SWITCHING: &str = "this node is switching to sharded mode; retry";
 
 /// Executes an operator's request to show the layout, or to start, cancel or revert splits.
 /// `machine` is `None` until the root group has a shard layout.
@@ -52,22 +56,34 @@ pub(crate) async fn execute(
     order: Order,
 ) -> Outcome {
     // A dry run plans like the real operation, and then keeps the current layout.
-    let is_dry_run = matches!(order, Order::CheckGrow { .. } | Order::CheckSplit(_));
+    let is_dry_run = matches!(
+        order,
+        Order::CheckGrow { .. } | Order::CheckSplit(_) | Order::Namespace { is_dry_run: true, .. }
+    );
     let to_store = |overview: &ClusterOverview, next: Layout| {
         if is_dry_run { Layout::clone(&overview.layout) } else { next }
     };
-    match (order, machine) {
+    let grow = async |prefixes: Vec<Prefix>, shards: u16, is_forced: bool| {
+        let checks = Checks { env: &env, root: &root, machine: machine.as_ref(), is_forced };
+        let change = async |overview: &ClusterOverview| {
+            let next = plan_growth(&checks, overview, &prefixes, shards).await?;
+            Ok(next.map(|next| to_store(overview, next)))
+        };
+        request_splits(&env, &root, change).await
+    };
+    match (order, &machine) {
         (Order::Show, _) => {
             root.catch_up().await?;
             let layout = describe_layout(&ClusterOverview::of(&root), &root).unwrap_or_default();
             Ok(AdminReply::Layout(Box::new(layout)))
         }
         (Order::Grow { shards, is_forced } | Order::CheckGrow { shards, is_forced }, _) => {
-            let grow = async |overview: &ClusterOverview| {
-                let next = plan_growth(&env, &root, overview, shards, is_forced).await?;
-                Ok(next.map(|next| to_store(overview, next)))
-            };
-            request_splits(&env, &root, grow).await
+            grow(Vec::new(), shards, is_forced).await
+        }
+        (Order::Namespace { mut prefixes, shards, is_forced, .. }, _) => {
+            prefixes.sort_unstable();
+            prefixes.dedup();
+            grow(prefixes, shards, is_forced).await
         }
         (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
             let is_importing = is_importing(&root).await?;
@@ -78,12 +94,12 @@ pub(crate) async fn execute(
             request_splits(&env, &root, async |overview: &ClusterOverview| Ok(split(overview)))
                 .await
         }
-        (Order::Cancel, Some(machine)) => cancel(&machine).await,
+        (Order::Cancel, Some(machine)) => cancel(machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
         (Order::Split(_) | Order::CheckSplit(_) | Order::Cancel | Order::Adopt, None) => {
             root.catch_up().await?;
             match root.layout() {
-                Some(_) => Err(Error::not_applied("this node is switching to sharded mode; retry")),
+                Some(_) => Err(Error::not_applied(SWITCHING)),
                 None => Ok(AdminReply::Refused(NO_SHARDS.to_owned())),
             }
         }
@@ -135,93 +151,41 @@ async fn is_importing(root: &Node) -> Result<bool, Error> {
     Ok(matches!(poll_fn(|cx| session.poll_answer(cx)).await?, Reply::Array(_)))
 }
 
-/// Returns a layout whose target shard count is `shards`. The inner error explains why the cluster
-/// cannot grow to that count.
+/// Returns a layout whose target is `shards` shards in the namespace of `prefixes`. The inner error
+/// explains why the namespace cannot grow to that count.
 async fn plan_growth(
-    env: &Env,
-    root: &Node,
+    checks: &Checks<'_>,
     overview: &ClusterOverview,
+    prefixes: &[Prefix],
     shards: u16,
-    is_forced: bool,
 ) -> Result<Result<Layout, String>, Error> {
-    let mut next = Layout::clone(&overview.layout);
-    let is_cancelled = next.wish != SplitWish::GoOn;
-    let count = next.map.count() + u16::from(next.split.is_some() && !is_cancelled);
-    if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
-        return Ok(Err(format!("a cluster can have 1 to {SHARDS_MAX} shards")));
-    }
-    if shards < count {
-        return Ok(Err(format!(
-            "the cluster already has {count} shards, and shards can't be merged"
-        )));
-    }
-    if shards == count || shards <= next.wanted_shards {
-        next.wanted_shards = next.wanted_shards.min(shards);
-        return Ok(Ok(next));
-    }
-    next.wanted_shards = shards;
-    let mut overview = overview.clone();
-    if count == 0 {
-        match root.check_first_split(true).await? {
-            // Nodes send no periodic resource reports before the cluster has shards, so use the
-            // resource usage in the leader's reply.
-            AdminReply::Layout(found) => {
-                let loads = found.loads.into_iter().map(|load| (load.name.clone(), load));
-                Arc::make_mut(&mut overview.table).loads = loads.collect();
-            }
-            AdminReply::Refused(why) => return Ok(Err(why)),
-            other => {
-                return Err(Error::not_applied(format!(
-                    "unexpected response from the leader: {other:?}"
-                )));
-            }
-        }
-    }
-    let mut capacity = Capacity::of(&overview);
-    let mut without_eviction = Capacity::without_eviction(&overview);
-    let forecast = move || {
-        capacity.check_growth(shards)?;
-        Ok(without_eviction.check_growth(shards).err())
-    };
-    let eviction_warning = match run_on(&*env.tasks.lane("placement"), forecast).await {
-        Ok(warning) => warning,
+    let next = match target::set(&overview.layout, prefixes, shards) {
+        Ok(next) => next,
         Err(why) => return Ok(Err(why)),
     };
-    if is_forced {
-        return Ok(Ok(next));
-    }
-    // `--force` overrides all of the following checks at once, so report every failed check to the
-    // operator, not only the first.
-    let mut warnings = Vec::new();
-    if count == 0
-        && let AdminReply::Refused(why) = root.check_first_split(false).await?
-    {
-        warnings.push(why);
-    }
-    warnings.extend(
-        eviction_warning
-            .map(|why| format!("{why}. Or force the split, which evicts up to half of the keys")),
-    );
-    if is_importing(root).await? {
-        warnings.push(format!("{IMPORTING}. Or force the split, and run the import again"));
-    }
-    Ok(if warnings.is_empty() { Ok(next) } else { Err(warnings.join(". Also, ")) })
+    let refusal = Box::pin(checks.refusal(overview, &next)).await?;
+    Ok(refusal.map_or(Ok(next), Err))
 }
 
-/// Returns a layout with a planned split that moves `slots` into a new shard, or the reason why
-/// that split is not possible.
+/// Returns true if a split is planned and has not been cancelled.
+fn is_splitting(layout: &Layout) -> bool {
+    layout.split.is_some() && layout.wish == SplitWish::GoOn
+}
+
+/// Returns a layout with a planned split that moves `slots` of the default namespace into a new
+/// shard, or the reason why that split is not possible.
 fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, String> {
     let Layout { map, split, .. } = &*overview.layout;
-    let is_planned = split.as_ref().is_some_and(|plan| plan.slots == *slots);
-    if is_planned || map.iter().any(|(_, own)| own == slots) {
+    let is_for_default = target::is_for_default(&overview.layout);
+    let is_planned = is_for_default && split.as_ref().is_some_and(|plan| plan.slots == *slots);
+    let mut shards = map.shards_in(NamespaceId::DEFAULT, 0);
+    if is_planned || shards.any(|shard| map.slots(shard) == Some(slots)) {
         return Ok(Layout::clone(&overview.layout));
     }
-    if let Some(Split { child, .. }) = split {
-        return Err(format!(
-            "a split is already creating shard {child}: wait for it to finish, or cancel it with \
-             `quorate shard cancel`"
-        ));
+    if split.is_some() || !is_for_default {
+        return Err(target::conflict(&overview.layout));
     }
+    target::check_divisible(map, &[])?;
     let mut owners =
         slots.ranges().iter().cloned().flatten().map(|slot| (slot, map.shard_of(slot)));
     let (first, parent) = owners.next().ok_or("no slots were specified")?;
@@ -235,7 +199,7 @@ fn plan_slot_split(overview: &ClusterOverview, slots: &Slots) -> Result<Layout, 
         ));
     }
     let machines = machines_for_child(overview, parent)?;
-    Ok(with_plan(&overview.layout, parent, slots.clone(), machines))
+    Ok(with_plan(&overview.layout, map.plan_slots(parent, slots.clone()), machines))
 }
 
 fn machines_for_child(overview: &ClusterOverview, parent: ShardId) -> Result<Vec<String>, String> {
@@ -252,10 +216,9 @@ fn is_moving(overview: &ClusterOverview, shard: ShardId) -> bool {
     overview.layout.moves.iter().any(|it| it.shard == shard && it.has_begun())
 }
 
-fn with_plan(layout: &Layout, parent: ShardId, slots: Slots, machines: Vec<String>) -> Layout {
+fn with_plan(layout: &Layout, plan: Split, machines: Vec<String>) -> Layout {
     assert!(layout.split.is_none(), "a new plan must not replace a split in progress");
-    let child = ShardId(layout.map.count() + 1);
-    Layout { split: Some(Split { number: 0, parent, child, slots, machines }), ..layout.clone() }
+    Layout { split: Some(Split { machines, ..plan }), ..layout.clone() }
 }
 
 /// Cancels the remaining splits, the moves that can be reverted, and the split in progress.
@@ -267,7 +230,11 @@ async fn cancel(machine: &Machine) -> Outcome {
         before.wanted_shards > planned_count || moves::cancelled(&overview).moves != before.moves;
     if has_pending_work {
         let stop = |overview: &ClusterOverview| {
-            Ok(Layout { wanted_shards: 0, ..moves::cancelled(overview) })
+            Ok(Layout {
+                wanted_shards: 0,
+                wanted_prefixes: Vec::new(),
+                ..moves::cancelled(overview)
+            })
         };
         match machine.change_layout(stop).await? {
             AdminReply::Done => {}
@@ -350,7 +317,7 @@ fn monitor_split(machine: &Machine, overview: &ClusterOverview, plan: &Split) ->
 fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(ShardId, &'a Slots)> {
     let Layout { map, wanted_shards, .. } = &*overview.layout;
     let size = |(shard, slots): &(ShardId, &Slots)| (sizes.get(shard).copied(), slots.count());
-    let mut by_size = Vec::from_iter(map.iter().filter(|(_, slots)| slots.count() > 1));
+    let mut by_size = target::divisible(&overview.layout);
     by_size.sort_by_key(|candidate| Reverse(size(candidate)));
     let (bytes, slots) = size(by_size.first()?);
     let due = by_size.iter().take(wanted_shards.saturating_sub(map.count()).into());
@@ -363,10 +330,22 @@ fn next_parent<'a>(overview: &'a ClusterOverview, sizes: &Sizes) -> Option<(Shar
 /// an error message if the split is blocked.
 fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String> {
     let is_cleaning = |shard| overview.table.shards.get(&shard).is_none_or(|row| row.is_in_split);
+    let layout = overview.layout.clone();
+    // The two sides of a split by prefix have the same slots, so a sample by slots could include
+    // the other side's keys until those keys are deleted.
+    if !layout.is_slots_only() && overview.shards().any(is_cleaning) && has_all_leaders(overview) {
+        return Ok(());
+    }
     let Some(sizes) = sizes::of(machine, overview)? else { return Ok(()) };
-    let largest = next_parent(overview, &sizes);
-    let (parent, slots) =
-        largest.map_or((ShardId::ROOT, Slots::all()), |(shard, slots)| (shard, slots.clone()));
+    let mut plan = match target::plan_creation(&layout.map, &layout.wanted_prefixes)? {
+        Some(plan) => plan,
+        None => {
+            let (parent, slots) =
+                next_parent(overview, &sizes).ok_or("no shard has more than one slot")?;
+            layout.map.plan_slots(parent, upper_slots(slots))
+        }
+    };
+    let parent = plan.parent;
     let is_large = sizes.contains_key(&parent);
     // After a split, a shard's size includes keys that it no longer owns. Wait until those keys are
     // deleted: the shard may then not be the largest, and more capacity may be available.
@@ -381,15 +360,12 @@ fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String
         Err(why) => return Err(why),
     };
     let planner = machine.clone();
-    let layout = overview.layout.clone();
     machine.spawn_exclusive(Work::Layout, async move {
         let planning = async {
-            let slots = match parent {
-                ShardId::ROOT => slots,
-                _ if is_large => planner.upper_half(parent, slots).await?,
-                _ => upper_slots(&slots),
-            };
-            planner.root().set_layout(with_plan(&layout, parent, slots, machines)).await
+            if is_large && let Some(slots) = layout.map.slots(parent) {
+                plan.slots = planner.upper_half(parent, slots.clone()).await?;
+            }
+            planner.root().set_layout(with_plan(&layout, plan, machines)).await
         };
         let outcome = planning.await;
         tracing::debug!(?outcome, "the plan for a split of {}", parent.name());

@@ -38,6 +38,8 @@ pub(crate) enum ShardRequest {
     /// Requests the slot that divides the data of the given slots roughly in half, and the total
     /// size of that data in bytes.
     Median(Slots),
+    /// Requests the estimated size of the keys outside the caches. Requires cluster format 5.
+    KeptBytes,
     /// Requests the shard's part of a backup or an export.
     Part(PartRequest),
 }
@@ -119,6 +121,12 @@ impl ShardRequest {
                         Error::not_applied("a shard with only one slot can't be split")
                     })?;
                     output.put(codec::encode_median(median)).await
+                })
+            }
+            Self::KeptBytes => {
+                let node = node.clone();
+                Box::pin(async move {
+                    output.put(codec::encode_size(node.bytes_outside_caches().await?)).await
                 })
             }
             Self::Part(request) => Box::pin(request.serve(node.clone(), output)),

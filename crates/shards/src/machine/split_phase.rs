@@ -62,6 +62,9 @@ impl Phase {
                 next.map = Arc::new(layout.map.after(plan)?);
                 assert_eq!(next.map.slots(plan.child), Some(&plan.slots));
                 next.made_by.push(plan.number);
+                if next.map.count() >= next.wanted_shards {
+                    next.wanted_prefixes.clear();
+                }
                 if !next.placement.is_empty() {
                     next.placement.push(plan.machines.clone());
                 }
@@ -86,6 +89,7 @@ mod tests {
             child: ShardId::FIRST,
             slots: Slots::all(),
             machines: vec!["n1".to_owned()],
+            ..Split::default()
         };
         for (phase, wish, shards) in [
             (Phase::Copying, SplitWish::Cancel, None),

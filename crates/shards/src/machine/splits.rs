@@ -130,7 +130,7 @@ impl Machine {
     }
 
     async fn request_abort(&self, layout: &Layout, wish: SplitWish) -> Result<(), Error> {
-        let next = Layout { wish, wanted_shards: 0, ..layout.clone() };
+        let next = Layout { wish, wanted_shards: 0, wanted_prefixes: Vec::new(), ..layout.clone() };
         match self.root().set_layout(next).await? {
             AdminReply::Refused(why) => Err(Error::not_applied(why)),
             _ => Ok(()),

@@ -64,9 +64,14 @@ impl Machine {
                 status.reads.saturating_sub(earlier_reads),
             )
         };
+        let map = &overview.layout.map;
+        let namespace = map.owner(shard).map(|owner| owner.namespace).unwrap_or_default();
         ShardStatus {
             shard,
-            slots: overview.layout.map.slots(shard).cloned().unwrap_or_default(),
+            slots: map.slots(shard).cloned().unwrap_or_default(),
+            namespace,
+            prefixes: map.namespaces().prefixes_of(namespace),
+            is_whole: !map.namespaces().is_spread(namespace),
             is_moving: own.is_some() && (is_incoming || wanted == Some(Wanted::Nothing)),
             recent_commands: own.as_ref().map(recent).unwrap_or_default(),
             member: own,
@@ -156,6 +161,7 @@ pub(super) fn describe_layout(overview: &ClusterOverview, node: &Node) -> Option
     (layout.version != 0).then(|| LayoutStatus {
         version: layout.version,
         wanted_shards: layout.wanted_shards,
+        wanted_prefixes: layout.wanted_prefixes.clone(),
         map: Arc::clone(&layout.map),
         split: layout.split.clone(),
         progress: growth::progress(overview, node),

@@ -9,17 +9,18 @@
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
-use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, Planted};
 
 use super::exchange::{BoxedRequest, Response, SessionId, Waiting};
+use super::part::{Part, PartScope, State};
 use super::planted::misroute;
 use super::retry::Mode;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::SavedRequest;
-use super::submission::{Kind, Part, PartScope, Parts, State, Submission};
+use super::submission::{Kind, Parts, Submission};
 use super::tracker::Tracking;
 use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
 
@@ -193,7 +194,7 @@ impl Client {
                 }
                 // The member may have rejected this whole-shard read only because its replica lags
                 // behind the shard map. Retry once on the same member as a linearizable read.
-                if matches!(part.target, PartScope::Whole(_))
+                if matches!(part.target, PartScope::Shard(_))
                     && *kind == Kind::Read
                     && !part.forbids_stale_read
                 {
@@ -438,7 +439,8 @@ impl Client {
     /// Returns whether the client has an unanswered, non-blocking write that a shard could still
     /// reject. The router must retry such a write even after the client has disconnected.
     pub(super) fn has_pending_writes(&self) -> bool {
-        let is_open = |part: &Part| part.answer().is_none() && part.scope() != Some(Scope::Root);
+        let is_open =
+            |part: &Part| part.answer().is_none() && part.scope() != Some(FullScope::ROOT);
         self.queue.iter().any(|submission| {
             submission.kind != Kind::Read
                 && submission.saved.as_ref().is_some_and(|saved| saved.blocked.is_none())

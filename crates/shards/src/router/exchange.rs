@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::limits::UNREAD_BYTES_MAX;
-use quorate_api::scope::Scope;
+use quorate_api::scope::FullScope;
 use quorate_api::{
     Answer, Args, Consistency, Error, OwnedArgs, OwnedCall, Span, Spec, Transaction,
 };
@@ -43,7 +43,7 @@ pub(super) struct Caller {
 pub(super) enum Request {
     /// A command whose arguments are stored in the buffers of the enclosing [`Batch`].
     Call {
-        scope: Scope,
+        scope: FullScope,
         spec: &'static Spec,
         db: u8,
         consistency: Consistency,
@@ -58,8 +58,8 @@ pub(super) enum BoxedRequest {
     /// Updates the session's settings on the member. Opens the session if it is not open yet.
     Caller(Caller),
     /// A command with an idempotency key.
-    Call(Scope, OwnedCall),
-    Transact(Scope, Transaction),
+    Call(FullScope, OwnedCall),
+    Transact(FullScope, Transaction),
     /// Ends the session's blocked command as if the command had timed out.
     CutShort,
     Close,

@@ -1,9 +1,11 @@
 //! The interface through which the router calls a local member of a Raft group, on that member's
 //! own thread.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::functions::Running;
+use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::ScopedSession;
 use quorate_api::tracking::TrackingFigures;
 use quorate_api::{Api, Consistency};
@@ -29,6 +31,7 @@ pub(super) trait Group {
     fn request_timeout(&self) -> Duration;
     fn consistency(&self) -> Consistency;
     fn shared_revision(&self) -> u64;
+    fn caches(&self) -> Arc<PrefixSet>;
     fn limit_tracking(&self, keys_max: usize);
     fn free(&self, garbage: Box<dyn Send>);
 }
@@ -67,6 +70,10 @@ impl Group for Node {
 
     fn shared_revision(&self) -> u64 {
         Self::shared_revision(self)
+    }
+
+    fn caches(&self) -> Arc<PrefixSet> {
+        Self::caches(self)
     }
 
     fn limit_tracking(&self, keys_max: usize) {

@@ -2,16 +2,43 @@
 
 use std::sync::Arc;
 
-use quorate_api::scope::Scope;
-use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
+use quorate_api::namespace::{NamespaceId, Namespaces};
+use quorate_api::scope::{FullScope, Scope};
+use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots, Split};
 
 /// Consecutive slots of one shard that lie on the same side of the planned split, if any. After the
 /// split, the shard therefore rejects either all requests within the range or none.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlotRange {
+    namespace: NamespaceId,
     pub(super) first: u16,
     pub(super) last: u16,
-    pub(super) shard: ShardId,
+}
+
+/// The namespace that the planned split creates.
+#[derive(PartialEq, Eq)]
+pub(super) struct NewNamespace {
+    pub(super) id: NamespaceId,
+    pub(super) parent: ShardId,
+    /// The parent's version after the split.
+    pub(super) version: u32,
+    /// The table after the split.
+    pub(super) namespaces: Arc<Namespaces>,
+}
+
+impl NewNamespace {
+    fn of(map: &ShardMap, split: &Split) -> Option<Self> {
+        if split.prefixes.is_empty() {
+            return None;
+        }
+        let (parent, child) = split.divide(map.owner(split.parent)?)?;
+        Some(Self {
+            id: child.namespace,
+            parent: parent.shard,
+            version: parent.version,
+            namespaces: child.namespaces,
+        })
+    }
 }
 
 #[derive(Default)]
@@ -20,19 +47,26 @@ pub(super) struct Layout {
     /// The planned split. It may take effect at any moment, or may already have taken effect
     /// without the router's knowledge.
     pub(super) split: Option<Split>,
-    /// Ranges that cover all slots, in ascending order. Empty if the cluster is unsharded.
+    pub(super) new_namespace: Option<NewNamespace>,
+    /// False if keys are assigned by hash slots only, both before and after the planned split.
+    pub(super) has_namespaces: bool,
+    /// Ranges that cover all slots of all namespaces, in ascending order. Empty if the cluster is
+    /// unsharded.
     ranges: Vec<SlotRange>,
 }
 
 impl Layout {
     pub(super) fn new(map: Arc<ShardMap>, split: Option<Split>) -> Self {
         let mut ranges = Vec::new();
-        for (shard, slots) in map.iter() {
+        for Ownership { shard, slots, namespace, .. } in map.owners() {
             let mut add = |slots: &Slots| {
-                let ends = slots.ranges().iter().map(|range| (*range.start(), *range.end()));
-                ranges.extend(ends.map(|(first, last)| SlotRange { first, last, shard }));
+                ranges.extend(slots.ranges().iter().map(|range| SlotRange {
+                    namespace: *namespace,
+                    first: *range.start(),
+                    last: *range.end(),
+                }));
             };
-            match split.as_ref().filter(|split| split.parent == shard) {
+            match split.as_ref().filter(|split| split.parent == *shard) {
                 None => add(slots),
                 Some(split) => {
                     add(&slots.filter(|slot| split.slots.contains(slot)));
@@ -40,8 +74,10 @@ impl Layout {
                 }
             }
         }
-        ranges.sort_by_key(|range| range.first);
-        Self { map, split, ranges }
+        ranges.sort_by_key(|range| (range.namespace, range.first));
+        let new_namespace = split.as_ref().and_then(|split| NewNamespace::of(&map, split));
+        let has_namespaces = new_namespace.is_some() || !map.namespaces().is_slots_only();
+        Self { map, split, new_namespace, has_namespaces, ranges }
     }
 
     /// Returns false before the cluster's first split, while the root group still stores all keys.
@@ -55,29 +91,33 @@ impl Layout {
         self.split.as_ref().filter(|split| split.parent == shard).map(|split| split.child)
     }
 
-    /// Returns the group that owns `scope`. For a slot range, the first slot decides.
-    #[inline]
-    pub(super) fn shard_of(&self, scope: Scope) -> ShardId {
-        match scope {
-            Scope::Slots { first, .. } => self.map.shard_of(first),
-            Scope::Databases if self.has_shards() => ShardId::FIRST,
-            Scope::Databases | Scope::Root | Scope::Shard { .. } => ShardId::ROOT,
-        }
+    /// Returns the table that includes the planned namespace, if any.
+    pub(super) fn future_namespaces(&self) -> &Namespaces {
+        self.new_namespace.as_ref().map_or(self.map.namespaces(), |new| &new.namespaces)
     }
 
-    /// Returns the range that contains `slot`, or the last range if `slot` is out of bounds.
+    /// Returns true if both layouts give every request the same namespace and version.
+    #[inline]
+    pub(super) fn has_same_namespaces(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+            || (self.map.namespaces() == other.map.namespaces()
+                && self.new_namespace == other.new_namespace)
+    }
+
+    /// Returns the range that contains `slot` of `namespace`.
     ///
     /// # Panics
     /// Panics if the layout has no shards.
-    pub(super) fn range_at(&self, slot: u16) -> SlotRange {
-        let at = self.ranges.partition_point(|range| range.last < slot);
+    pub(super) fn range_at(&self, namespace: NamespaceId, slot: u16) -> SlotRange {
+        let at = self.ranges.partition_point(|it| (it.namespace, it.last) < (namespace, slot));
         *self.ranges.get(at).or(self.ranges.last()).expect("a map with shards")
     }
 
     /// Returns the scope for a request that covers all data of `shard`. The scope contains the
-    /// shard's slot count, so the shard rejects the request if it has been split in the meantime.
-    pub(super) fn scope_of(&self, shard: ShardId) -> Scope {
-        let count = self.map.slots(shard).map_or(0, Slots::count);
-        Scope::Shard { slots: u16::try_from(count).unwrap_or(u16::MAX) }
+    /// shard's slot count and version, so the shard rejects the request after any split.
+    pub(super) fn scope_of(&self, shard: ShardId) -> FullScope {
+        let Some(owner) = self.map.owner(shard) else { return Scope::Shard { slots: 0 }.into() };
+        let scope = Scope::Shard { slots: u16::try_from(owner.slots.count()).unwrap_or(u16::MAX) };
+        FullScope { scope, namespace: owner.namespace, version: owner.version }
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
-use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
 use quorate_api::versioned::first;
 use quorate_api::{Answer, Args, Call, Error, Transaction};
@@ -422,18 +422,18 @@ impl Client {
     }
 
     #[inline]
-    fn submit(&mut self, scope: Scope, call: Call<'_>) {
+    fn submit(&mut self, scope: FullScope, call: Call<'_>) {
         self.record_request(call.spec.asked_for(call.args).is_write(), weight_of(call.args));
         self.may_wait |= call.spec.may_wait(call.args);
-        self.session.act_in(scope);
+        self.session.set_scope(scope);
         self.session.submit(call);
     }
 
-    fn transact(&mut self, scope: Scope, transaction: Transaction) {
+    fn transact(&mut self, scope: FullScope, transaction: Transaction) {
         let mut calls = transaction.calls.iter();
         let is_write = calls.any(|call| call.spec.asked_for(call.args.as_args()).is_write());
         self.record_request(is_write, weight_of_transaction(&transaction));
-        self.session.act_in(scope);
+        self.session.set_scope(scope);
         self.session.transact(transaction);
     }
 

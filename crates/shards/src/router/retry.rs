@@ -1,5 +1,5 @@
 //! Retries requests that a shard has rejected or could not receive, and preserves the order of a
-//! client's requests within each slot.
+//! client's requests within each slot. A request in a whole namespace has all of its slots.
 //!
 //! A split or a move can reject one request of a pipeline while later requests are in flight. The
 //! router then holds the rejected part (see [`State`]), and the client leaves [`Mode::Direct`].
@@ -15,10 +15,11 @@ use quorate_api::{Error, Reply};
 use quorate_node::planted::{self, Planted};
 
 use super::client::{Client, discard};
+use super::part::{Part, State};
 use super::routes::{Routes, UpstreamId};
 use super::saved_request::SavedRequest;
 use super::slot_set::SlotSet;
-use super::submission::{Part, State, Submission};
+use super::submission::Submission;
 
 /// Whether the router can send a client's new requests immediately.
 ///
@@ -132,16 +133,16 @@ impl Client {
             self.discard_premature_responses(routes);
         }
         for submission in &mut self.queue {
-            submission.reroute(&routes.layout, &*routes.env.rng);
+            submission.reroute(routes);
         }
         if keeps_order {
-            self.mark_overtaken_parts();
+            self.mark_overtaken_parts(routes);
         }
         self.mode = self.send_held_parts(routes);
         self.routes_version = routes.version;
         self.recount_held_bytes(routes);
         if keeps_order {
-            self.assert_order();
+            self.assert_order(routes);
         }
         self.wake();
     }
@@ -150,7 +151,7 @@ impl Client {
     /// because its response is missing the effect of the earlier part. This is only safe for parts
     /// that have modified nothing.
     fn discard_premature_responses(&mut self, routes: &Routes) {
-        let mut held = SlotSet::default();
+        let mut held = SlotSet::new(&routes.layout);
         for Submission { saved, parts, kind, .. } in &mut self.queue {
             for part in parts.all_mut() {
                 let is_repeatable = saved.is_some()
@@ -167,9 +168,9 @@ impl Client {
 
     /// Marks each held part for whose slots a later part is in flight. If a later part may already
     /// have written to those slots, a retry would reorder the two, so the held part fails.
-    fn mark_overtaken_parts(&mut self) {
-        let mut written = SlotSet::default();
-        let mut in_flight = SlotSet::default();
+    fn mark_overtaken_parts(&mut self, routes: &Routes) {
+        let mut written = SlotSet::new(&routes.layout);
+        let mut in_flight = SlotSet::new(&routes.layout);
         for Submission { parts, kind, .. } in self.queue.iter_mut().rev() {
             for part in parts.all_mut() {
                 match &part.state {
@@ -191,8 +192,8 @@ impl Client {
     fn send_held_parts(&mut self, routes: &mut Routes) -> Mode {
         let now = routes.env.clock.now();
         let mut pass = Pass {
-            held: SlotSet::default(),
-            unsettled: SlotSet::default(),
+            held: SlotSet::new(&routes.layout),
+            unsettled: SlotSet::new(&routes.layout),
             blocked_upstream: self.blocking().and_then(|it| it.parts.all().first()?.upstream()),
             must_recall: false,
             next_mode: Mode::Direct,
@@ -253,8 +254,8 @@ impl Client {
     }
 
     /// Asserts that the recheck has sent no request ahead of a held request for the same slots.
-    fn assert_order(&self) {
-        let mut held = SlotSet::default();
+    fn assert_order(&self, routes: &Routes) {
+        let mut held = SlotSet::new(&routes.layout);
         for submission in &self.queue {
             for part in submission.parts.all() {
                 let overtakes = part.upstream().is_some() && held.overlaps(part);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
-use quorate_api::scope::Scope;
+use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{Call, Consistency, Error, OwnedCall, Span};
 use quorate_env::{Env, Mono};
@@ -19,10 +19,10 @@ use super::exchange::{
 };
 use super::group::{Group, Report};
 use super::layout::Layout;
+use super::part::{Part, PartScope, Side};
 use super::planted::swap_sets;
 use super::saved_request::{BufferPool, Command, append};
 use super::script_cache::ScriptCache;
-use super::submission::{Part, PartScope};
 
 /// The memory usage of a queued request, excluding its arguments.
 const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
@@ -192,7 +192,8 @@ impl Routes {
     pub(super) fn may_follow(&self, part: &Part, upstream: UpstreamId) -> bool {
         self.upstream_for(part.shard) == Some(upstream)
             && part.is_valid_in(&self.layout)
-            && !(matches!(part.target, PartScope::Whole(_))
+            && part.side != Side::Both
+            && !(matches!(part.target, PartScope::Shard(_))
                 && self.layout.child_of(part.shard).is_some())
     }
 
@@ -257,7 +258,7 @@ impl Routes {
         &mut self,
         upstream: UpstreamId,
         id: SessionId,
-        scope: Scope,
+        scope: FullScope,
         call: &Call<'_>,
     ) {
         let &Call { spec, db, args, consistency, idempotency } = call;
@@ -282,7 +283,7 @@ impl Routes {
         &mut self,
         upstream: UpstreamId,
         id: SessionId,
-        scope: Scope,
+        scope: FullScope,
         command: &Command,
         consistency: Consistency,
     ) {

@@ -1,24 +1,26 @@
 //! Divides a command that spans several slots or shards into parts, and merges the parts' replies
 //! into one reply.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::limits::KEY_BYTES_MAX;
-use quorate_api::scope::{Scope, is_divided, several_slots};
+use quorate_api::scope::matched_start;
 use quorate_api::shards::ShardId;
-use quorate_api::slot::slot;
-use quorate_api::{Answer, Args, Call, CommandId as Id, Error, Reply};
+use quorate_api::{Answer, Call, CommandId as Id, Error, Reply};
 use quorate_env::Rng;
-use quorate_keyspace::{cursor_of_slot, slot_of_cursor};
 use quorate_node::planted::{self, Planted};
 
+use super::divide::{self, CommandStarts};
 use super::exchange::Response;
 use super::group::Group;
 use super::layout::Layout;
 use super::listing::Listing;
-use super::submission::{Kind, Part, PartScope, State};
+use super::part::{Part, PartScope, State};
+use super::saved_request::Work;
+use super::scan;
+use super::submission::Kind;
 
 /// How the replies from several groups are merged into one reply for the client.
 enum Merge {
@@ -27,7 +29,8 @@ enum Merge {
     Sum,
     /// For `SCRIPT EXISTS`: the element-wise logical AND of arrays of 0 and 1.
     And,
-    Concatenate,
+    /// The arrays are joined, and truncated to this many elements.
+    Concatenate(usize),
     /// For `MGET`: the values are arranged in the order of the client's keys.
     Values,
     /// For `RANDOMKEY`: each shard returns its key count and one key. The stored random number
@@ -35,6 +38,7 @@ enum Merge {
     Random(u64),
     Scan,
     Page(Listing),
+    Transaction(CommandStarts),
 }
 
 /// A command that is divided into several requests (parts), which access disjoint data.
@@ -45,88 +49,67 @@ pub(super) struct ScatterGather {
     merge: Merge,
 }
 
-/// Groups the keys at the argument `positions` by the layout's slot ranges, and returns one part
-/// for each range that contains a key.
-fn parts_by_range(
-    layout: &Layout,
-    args: Args<'_>,
-    positions: impl Iterator<Item = usize>,
-) -> Vec<Part> {
-    let mut found = BTreeMap::<u16, (u16, u16, Vec<usize>)>::new();
-    for at in positions {
-        let slot = slot(args.at(at));
-        let (first, last, positions) =
-            found.entry(layout.range_at(slot).first).or_insert((slot, slot, Vec::new()));
-        *first = slot.min(*first);
-        *last = slot.max(*last);
-        positions.push(at);
-    }
-    let part = |(first, last, positions)| {
-        Part::new(
-            layout.map.shard_of(first),
-            PartScope::Keys(Scope::Slots { first, last }, positions),
-        )
-    };
-    found.into_values().map(part).collect()
-}
-
-/// Routes a `SCAN` to the shard that owns the cursor's slot. Any other cursor goes to the owner of
-/// the last slot, which rejects a malformed cursor and returns no keys for an out-of-range cursor.
-fn part_for_scan(layout: &Layout, args: Args<'_>) -> Part {
-    let range = layout.range_at(slot_of_cursor(args.at(1)).unwrap_or(u16::MAX));
-    Part::new(range.shard, PartScope::One(Scope::Slots { first: range.first, last: range.last }))
+/// Returns a whole-shard part for each shard that can have keys which `call` matches.
+fn parts_for_matches(layout: &Rc<Layout>, call: &Call<'_>) -> Vec<Part> {
+    let namespaces = layout.map.namespaces().under(call.db, matched_start(call.spec, call.args));
+    let shards = namespaces.into_iter().flat_map(|it| layout.map.shards_in(it, call.db));
+    BTreeSet::from_iter(shards).into_iter().map(|shard| Part::for_shard(layout, shard)).collect()
 }
 
 /// Returns a whole-shard part for `shard`, and one for each shard that has been split off from
 /// `shard` since the layout `before`.
 fn parts_for_descendants(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -> Vec<Part> {
-    let descendants = layout.map.iter().filter(|(candidate, slots)| {
-        let first = slots.ranges().first().map(|range| before.map.shard_of(*range.start()));
-        *candidate == shard || (candidate.0 > before.map.count() && first == Some(shard))
+    let descendants = layout.map.owners().iter().filter(|owner| {
+        let is_new = owner.shard.0 > before.map.count();
+        owner.shard == shard || (is_new && before.map.ancestor_of(owner) == shard)
     });
-    descendants
-        .map(|(descendant, _)| Part::new(descendant, PartScope::Whole(Rc::clone(layout))))
-        .collect()
+    descendants.map(|owner| Part::for_shard(layout, owner.shard)).collect()
 }
 
 impl ScatterGather {
-    /// Divides a command whose keys are in several slots. Returns an error reply if the command
-    /// does not support keys in different slots, or if a key is too long.
+    /// [Divides](divide) a request by its keys. Returns an error reply if a key is too long.
     #[inline(never)]
-    pub(super) fn by_keys(layout: &Layout, call: &Call<'_>) -> Result<Box<Self>, Reply> {
-        let &Call { spec, args, .. } = call;
-        if !is_divided(spec.id) {
-            return Err(several_slots());
-        }
+    pub(super) fn by_keys(layout: &Rc<Layout>, work: &Work) -> Result<Box<Self>, Reply> {
+        let keys = divide::keys_of(work);
         // Validate the key lengths first. Otherwise only the shard with the oversized key would
         // reject the command, and the other shards would still execute their parts.
-        if args.iter_from(1).any(|key| key.len() > KEY_BYTES_MAX) {
+        if keys.iter().any(|key| key.name.len() > KEY_BYTES_MAX) {
             return Err(Reply::err("key exceeds maximum allowed size (64 KiB)"));
         }
-        let merge = if spec.id == Id::Mget { Merge::Values } else { Merge::Sum };
-        Ok(Box::new(Self { parts: parts_by_range(layout, args, 1..args.len()), merge }))
+        let merge = match work {
+            Work::Transaction(transaction) => Merge::Transaction(CommandStarts::of(transaction)),
+            Work::Command(command) if command.spec.id == Id::Mget => Merge::Values,
+            Work::Command(command) if command.spec.id == Id::Mset => Merge::First,
+            Work::Command(_) => Merge::Sum,
+        };
+        Ok(Box::new(Self { parts: divide::parts(layout, &keys), merge }))
     }
 
     /// Divides a command that concerns all shards, such as `DBSIZE` or `FLUSHALL`.
     #[inline(never)]
     pub(super) fn by_shards(layout: &Rc<Layout>, call: &Call<'_>, rng: &dyn Rng) -> Box<Self> {
-        let whole = |(shard, _)| Part::new(shard, PartScope::Whole(Rc::clone(layout)));
-        let all = || layout.map.iter().map(whole);
-        let root = Part::new(ShardId::ROOT, PartScope::One(Scope::Root));
-        let with_root = || [root].into_iter().chain(all());
+        let all = || layout.map.iter().map(|(shard, _)| Part::for_shard(layout, shard));
+        let with_root = || [Part::for_root()].into_iter().chain(all());
+        let matching = || parts_for_matches(layout, call);
         let (parts, merge) = match call.spec.id {
-            Id::Dbsize => (all().collect(), Merge::Sum),
-            Id::Keys => (all().collect(), Merge::Concatenate),
-            Id::KvList => (all().collect(), Merge::Page(Listing::parse(call.args))),
-            Id::Flushdb | Id::Flushall => (all().collect(), Merge::First),
+            Id::Dbsize | Id::SlotCount => (matching(), Merge::Sum),
+            Id::Keys => (matching(), Merge::Concatenate(usize::MAX)),
+            Id::SlotKeys => {
+                // The shards reject an invalid count.
+                let count = String::from_utf8_lossy(call.args.at(2)).parse();
+                (matching(), Merge::Concatenate(count.unwrap_or(usize::MAX)))
+            }
+            Id::KvList => (matching(), Merge::Page(Listing::parse(call.args))),
+            Id::Flushdb => (matching(), Merge::First),
+            Id::Flushall => (all().collect(), Merge::First),
             // These commands also go to the root group, which runs scripts without keys and stores
             // the state of an import.
             Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => {
                 (with_root().collect(), Merge::First)
             }
             Id::ScriptExists => (with_root().collect(), Merge::And),
-            Id::Randomkey => (all().collect(), Merge::Random(rng.next_u64())),
-            Id::Scan => (vec![part_for_scan(layout, call.args)], Merge::Scan),
+            Id::Randomkey => (matching(), Merge::Random(rng.next_u64())),
+            Id::Scan => (scan::parts(layout, call, None), Merge::Scan),
             _ => unreachable!("{} needs all shards, and can't be divided", call.spec.name),
         };
         Box::new(Self { parts, merge })
@@ -135,25 +118,28 @@ impl ScatterGather {
     /// Divides each held part again if it is no longer valid under `layout`. If the layout has lost
     /// a shard, whole-shard parts are left unchanged and eventually fail, because other parts may
     /// already have been answered without that shard's slots.
-    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, call: &Call<'_>) {
+    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, work: &Work) {
         let mut more = Vec::new();
         for part in self.parts.iter_mut().filter(|part| part.is_held() && !part.is_valid_in(layout))
         {
             let new = match &part.target {
                 _ if !layout.has_shards() => continue,
                 PartScope::Keys(_, positions) => {
-                    parts_by_range(layout, call.args, positions.iter().copied())
+                    let mut keys = divide::keys_of(work);
+                    keys.retain(|key| positions.binary_search(&key.position).is_ok());
+                    divide::parts(layout, &keys)
                 }
-                PartScope::Whole(before) if before.map.count() > layout.map.count() => continue,
-                PartScope::Whole(before) => parts_for_descendants(layout, before, part.shard),
+                PartScope::Shard(before) if before.map.count() > layout.map.count() => continue,
+                PartScope::Shard(before) => parts_for_descendants(layout, before, part.shard),
                 PartScope::One(_) | PartScope::Unscoped { .. } => {
-                    vec![part_for_scan(layout, call.args)]
+                    let Work::Command(scan) = work else {
+                        unreachable!("only SCAN has such parts")
+                    };
+                    scan::parts(layout, &scan.as_call(), Some(part))
                 }
             };
-            let routes_version = part.routes_version;
-            let forbids_stale_read = part.forbids_stale_read;
             let mut new =
-                new.into_iter().map(|new| Part { routes_version, forbids_stale_read, ..new });
+                Vec::from_iter(new.into_iter().map(|new| new.replacing(part))).into_iter();
             if let Some(first) = new.next() {
                 *part = first;
             }
@@ -225,7 +211,7 @@ fn as_integer(reply: &Reply) -> Option<i64> {
 impl Merge {
     /// Merges the parts' replies into one reply. Returns `None` if a reply does not have the type
     /// that the command should return.
-    fn apply(&self, mut replies: Vec<Reply>, parts: &[Part]) -> Option<Reply> {
+    fn apply(&self, replies: Vec<Reply>, parts: &[Part]) -> Option<Reply> {
         let lists =
             |replies: Vec<Reply>| replies.into_iter().map(into_array).collect::<Option<Vec<_>>>();
         Some(match self {
@@ -236,13 +222,13 @@ impl Merge {
                 let both = |one: Vec<_>, other| one.into_iter().zip(other).map(lower).collect();
                 Reply::Array(lists(replies)?.into_iter().reduce(both)?)
             }
-            Self::Concatenate => Reply::Array(lists(replies)?.into_iter().flatten().collect()),
+            Self::Concatenate(most) => {
+                Reply::Array(lists(replies)?.into_iter().flatten().take(*most).collect())
+            }
             Self::Values => values(lists(replies)?, parts)?,
             Self::Random(random) => random_key(&lists(replies)?, *random)?,
-            Self::Scan => match parts.first()?.scope()? {
-                Scope::Slots { last, .. } => clamp_scan_page(into_array(replies.pop()?)?, last)?,
-                _ => return None,
-            },
+            Self::Scan => scan::merge(lists(replies)?, parts)?,
+            Self::Transaction(starts) => starts.merge(lists(replies)?, parts)?,
             Self::Page(listing) => listing.merge(lists(replies)?)?,
         })
     }
@@ -273,17 +259,4 @@ fn random_key(replies: &[Vec<Reply>], random: u64) -> Option<Reply> {
     }
     let chosen = ends.into_iter().find(|(end, _)| random % total < *end);
     Some(chosen.map_or(Reply::Nil, |(_, key)| key.clone()))
-}
-
-/// Restricts a shard's `SCAN` page to the slot range that ends at `last`. If the shard has finished
-/// that range, the returned cursor points to the next slot, which may belong to another shard.
-fn clamp_scan_page(mut page: Vec<Reply>, last: u16) -> Option<Reply> {
-    let [Reply::Bulk(cursor), Reply::Array(keys)] = page.as_mut_slice() else { return None };
-    if &cursor[..] == b"0" || slot_of_cursor(cursor)? > last {
-        *cursor = cursor_of_slot(last + 1).to_string().into();
-        // Drop keys from later slot ranges of the same shard. The scan returns those keys when it
-        // reaches their range.
-        keys.retain(|key| !matches!(key, Reply::Bulk(key) if slot(key) > last));
-    }
-    Some(Reply::Array(page))
 }

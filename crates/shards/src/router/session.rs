@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::command::Flags;
-use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
@@ -18,12 +18,13 @@ use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Sess
 use super::blocked::Blocked;
 use super::client::Client;
 use super::exchange::{Caller, Response, SessionId, Waiting};
+use super::part::Part;
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::ScriptCache;
 use super::shared::Shared;
 use super::shared_state;
-use super::submission::{Part, PartScope, Parts, Submission};
+use super::submission::{Parts, Submission};
 use super::tracker::RoutedTracker;
 
 /// The number of slow commands whose execution times a session remembers. Sessions on an unsharded
@@ -131,18 +132,15 @@ impl RoutedSession {
         self.with(|client, routes| {
             saved.tracked = client.tracked.take();
             let parts = match only {
-                None => Parts::route(&saved.work, &routes.layout, &*routes.env.rng),
-                Some(ShardId::ROOT) => {
-                    Ok(Parts::One(Part::new(ShardId::ROOT, PartScope::One(Scope::Root))))
-                }
-                Some(shard) => {
-                    Ok(Parts::One(Part::new(shard, PartScope::Whole(Rc::clone(&routes.layout)))))
-                }
+                None => Parts::route(&saved.work, routes),
+                Some(ShardId::ROOT) => Ok(Parts::One(Part::for_root())),
+                Some(shard) => Ok(Parts::One(Part::for_shard(&routes.layout, shard))),
             };
             // Requests for the root group need no shard map, so they are accepted even while the
             // shard members are still loading their data.
-            let is_root_only =
-                |parts: &Parts| parts.all().iter().all(|part| part.scope() == Some(Scope::Root));
+            let is_root_only = |parts: &Parts| {
+                parts.all().iter().all(|part| part.scope() == Some(FullScope::ROOT))
+            };
             match (parts, readiness) {
                 (Err(rejection), _) => client.reject(Submission::rejected(Ok(rejection))),
                 (Ok(parts), Err(error)) if !is_root_only(&parts) => {
@@ -212,7 +210,8 @@ fn is_successful_change(answer: &Answer) -> bool {
 #[inline]
 fn update_script_cache(scripts: &mut ScriptCache, work: &Work) {
     let mut update = |call: Call<'_>| match call.spec.id {
-        Id::Eval => scripts.remember(call.args.at(1)),
+        // Inside a transaction, SCRIPT LOAD reaches only one shard.
+        Id::Eval | Id::ScriptLoad => scripts.remember(call.args.at(1)),
         Id::ScriptFlush => *scripts = ScriptCache::default(),
         _ => {}
     };

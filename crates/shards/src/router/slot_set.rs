@@ -1,38 +1,48 @@
 //! The set of hash slots that some requests access. The router must preserve the order of a
 //! session's requests whose slots overlap.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 
+use quorate_api::namespace::{NamespaceId, SLOTS_ONLY};
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_api::slot::SLOTS;
+use quorate_node::planted::{self, Planted};
 
-use super::submission::{Part, PartScope};
+use super::layout::Layout;
+use super::part::{Part, PartScope, Side};
 
 /// A pseudo-slot that represents all keys in databases 1 to 15.
 const DATABASES: u16 = SLOTS;
 /// A pseudo-slot that represents the root group's data.
 const ROOT: u16 = SLOTS + 1;
+const WORDS: usize = ROOT as usize / 64 + 1;
 
-/// A bit set with one bit per hash slot. An empty set allocates no memory.
-#[derive(Default)]
-pub(super) struct SlotSet(Vec<u64>);
+/// A bit set with one bit per hash slot of each namespace. A planned namespace already has its own
+/// bits, so that requests for the keys that stay do not wait for the split.
+pub(super) struct SlotSet {
+    layout: Rc<Layout>,
+    words: BTreeMap<NamespaceId, Vec<u64>>,
+}
 
 /// Returns the slots, including pseudo-slots, that a request with `scope` may access.
 pub(super) fn slots_of(scope: Scope) -> RangeInclusive<u16> {
     match scope {
         Scope::Slots { first, last } => first..=last,
-        Scope::Shard { .. } => 0..=DATABASES,
+        Scope::Shard { .. } | Scope::Whole => 0..=DATABASES,
         Scope::Databases => DATABASES..=DATABASES,
         Scope::Root => ROOT..=ROOT,
     }
 }
 
-/// Returns the slots that `part` accesses, as pairs of a word index in the bit set and a bit mask.
-fn bits(part: &Part) -> impl Iterator<Item = (usize, u64)> {
+/// Returns the slots that `part` accesses in `namespace`, as pairs of a word index and a bit mask.
+fn bits(part: &Part, namespace: NamespaceId) -> impl Iterator<Item = (usize, u64)> {
     let (single_range, shard_slots) = match &part.target {
-        PartScope::One(scope) | PartScope::Keys(scope, _) => (Some(slots_of(*scope)), None),
-        PartScope::Whole(layout) => {
+        _ if namespace != part.namespace() => (Some(slots_of(Scope::Whole)), None),
+        PartScope::One(full) | PartScope::Keys(full, _) => (Some(slots_of(full.scope)), None),
+        PartScope::Shard(layout) => {
             let databases = (part.shard == ShardId::FIRST).then_some(DATABASES..=DATABASES);
             (databases, layout.map.slots(part.shard))
         }
@@ -54,20 +64,55 @@ fn bits(part: &Part) -> impl Iterator<Item = (usize, u64)> {
         })
 }
 
+/// Returns the current and planned namespaces of `layout` whose keys `part` may access.
+fn namespaces_of(part: &Part, layout: &Layout) -> BTreeSet<NamespaceId> {
+    let own = part.namespace();
+    let original = part.routed_with.as_deref();
+    let accessed = match (part.side, original.and_then(|it| it.new_namespace.as_ref())) {
+        (Side::Child, Some(new)) => BTreeSet::from([new.id]),
+        (Side::Both, Some(new)) => BTreeSet::from([own, new.id]),
+        _ => BTreeSet::from([own]),
+    };
+    // Only the first shard of a namespace can give keys to another namespace.
+    let may_have_moved = part.shard == own.first_shard()
+        || matches!(part.target, PartScope::Unscoped { has_keys: true });
+    if !may_have_moved || part.has_namespaces_of(layout) {
+        return accessed;
+    }
+    let before = original.map_or(&SLOTS_ONLY, Layout::future_namespaces);
+    let now = layout.future_namespaces();
+    accessed.into_iter().flat_map(|namespace| now.overlapping(before, namespace)).collect()
+}
+
 impl SlotSet {
+    /// Creates an empty set over the namespaces of `layout`.
+    pub(super) fn new(layout: &Rc<Layout>) -> Self {
+        Self { layout: Rc::clone(layout), words: BTreeMap::new() }
+    }
+
     pub(super) fn add(&mut self, part: &Part) {
-        self.0.resize(usize::from(ROOT) / 64 + 1, 0);
-        for (index, bits) in bits(part) {
-            if let Some(word) = self.0.get_mut(index) {
-                *word |= bits;
+        if planted::is(Planted::RetryOvertakesInNamespace)
+            && part.scope().is_some_and(|full| full.scope == Scope::Whole)
+        {
+            return;
+        }
+        for namespace in namespaces_of(part, &self.layout) {
+            let words = self.words.entry(namespace).or_insert_with(|| vec![0; WORDS]);
+            for (index, bits) in bits(part, namespace) {
+                if let Some(word) = words.get_mut(index) {
+                    *word |= bits;
+                }
             }
         }
     }
 
     /// Returns whether the set contains any slot that `part` accesses.
     pub(super) fn overlaps(&self, part: &Part) -> bool {
-        let has =
-            |(index, bits): (usize, u64)| self.0.get(index).is_some_and(|word| word & bits != 0);
-        !self.0.is_empty() && bits(part).any(has)
+        let overlaps_in = |namespace| {
+            let Some(words) = self.words.get(&namespace) else { return false };
+            bits(part, namespace)
+                .any(|(index, bits)| words.get(index).is_some_and(|word| word & bits != 0))
+        };
+        !self.words.is_empty() && namespaces_of(part, &self.layout).into_iter().any(overlaps_in)
     }
 }

@@ -1,158 +1,18 @@
 //! A submission is one command or transaction from a client. The router divides a submission into
 //! parts, each of which is one request to one Raft group.
 
-use std::rc::Rc;
-
-use quorate_api::scope::{Need, Scope, changes_shared, several_slots};
+use quorate_api::scope::{FullScope, Need, Scope, changes_shared, is_divided, several_slots};
 use quorate_api::shards::ShardId;
-use quorate_api::{Answer, Call, Error, Reply, Transaction};
-use quorate_env::{Mono, Rng};
+use quorate_api::{Answer, Call, Error, Reply};
+use quorate_env::Mono;
 
 use super::blocked::Blocked;
-use super::exchange::Response;
-use super::layout::Layout;
-use super::routes::UpstreamId;
+use super::layout::{Layout, NewNamespace};
+use super::part::{Part, PartScope, Side, State};
+use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::scatter_gather::ScatterGather;
 use super::script_cache::Sha;
-
-/// The data that one part of a client's request accesses.
-pub(super) enum PartScope {
-    /// A single scope: one slot, databases 1 to 15, the root group's data, or the slot range of a
-    /// `SCAN` or of an import transaction.
-    One(Scope),
-    /// Some keys of a multi-key command: the smallest slot range that covers the keys, and their
-    /// argument positions.
-    Keys(Scope, Vec<usize>),
-    /// All data that the part's shard owns in the given layout.
-    Whole(Rc<Layout>),
-    /// The cluster has no shards yet, so the root group receives the request without a scope.
-    Unscoped { has_keys: bool },
-}
-
-/// The progress of one part.
-///
-/// | from | event | to |
-/// | --- | --- | --- |
-/// | `Held` | the router sends the part | `Sent` |
-/// | `Held` | the part times out, or can no longer be retried in order | `Answered` |
-/// | `Sent` | the member responds | `Answered` |
-/// | `Sent` | the member rejects the part, or the upstream closes and a retry is safe | `Held` |
-/// | `Answered` | the part modified nothing, and an earlier part for its slots is held | `Held` |
-pub(super) enum State {
-    /// The part waits in the router, for its first attempt or for a retry.
-    Held,
-    /// The part is in flight on this upstream.
-    Sent(UpstreamId),
-    /// The response waits for the front-end to collect it.
-    Answered(Response),
-}
-
-/// The portion of a client's command or transaction that the router sends to one Raft group as one
-/// request.
-pub(super) struct Part {
-    pub(super) shard: ShardId,
-    pub(super) target: PartScope,
-    pub(super) state: State,
-    /// The routing table version when the part was last sent. A rejected part is retried only after
-    /// the version has changed.
-    pub(super) routes_version: u64,
-    /// Upgrades a stale read to a linearizable read. Set after a rejection by a member that may
-    /// merely be lagging.
-    pub(super) forbids_stale_read: bool,
-    /// The part waits for a retry while a later request for the same slots is still in flight.
-    pub(super) is_overtaken: bool,
-}
-
-impl Part {
-    #[inline]
-    pub(super) fn new(shard: ShardId, target: PartScope) -> Self {
-        Self {
-            shard,
-            target,
-            state: State::Held,
-            routes_version: 0,
-            forbids_stale_read: false,
-            is_overtaken: false,
-        }
-    }
-
-    /// Changes the state from `Held` to `Sent`.
-    #[inline]
-    pub(super) fn mark_sent(&mut self, upstream: UpstreamId, routes_version: u64) {
-        assert!(self.is_held(), "a part that is in flight or complete must not be sent again");
-        self.state = State::Sent(upstream);
-        self.routes_version = routes_version;
-    }
-
-    /// Changes the state from `Sent` to `Held`.
-    pub(super) fn hold_for_retry(&mut self) {
-        assert!(self.upstream().is_some(), "only a part in flight can be rejected");
-        self.state = State::Held;
-    }
-
-    /// Changes the state to `Answered`.
-    #[inline]
-    pub(super) fn complete(&mut self, response: Response) {
-        assert!(self.answer().is_none(), "a part has only one response");
-        self.state = State::Answered(response);
-    }
-
-    /// Changes the state from `Answered` to `Held`, and returns the obsolete response.
-    pub(super) fn revoke_response(&mut self) -> Response {
-        let State::Answered(response) = std::mem::replace(&mut self.state, State::Held) else {
-            unreachable!("the part has no response to revoke");
-        };
-        self.allow_same_route();
-        response
-    }
-
-    /// Allows a retry without waiting for the routes to change.
-    pub(super) fn allow_same_route(&mut self) {
-        self.routes_version = 0;
-    }
-
-    /// The upstream on which the part is in flight.
-    pub(super) fn upstream(&self) -> Option<UpstreamId> {
-        if let State::Sent(upstream) = self.state { Some(upstream) } else { None }
-    }
-
-    pub(super) fn is_held(&self) -> bool {
-        matches!(self.state, State::Held)
-    }
-
-    #[inline]
-    pub(super) fn answer(&self) -> Option<&Answer> {
-        if let State::Answered(response) = &self.state { Some(&response.answer) } else { None }
-    }
-
-    /// Returns the data that a group must own to execute this part, or `None` if the part is sent
-    /// without a scope because the cluster has no shards yet.
-    #[inline]
-    pub(super) fn scope(&self) -> Option<Scope> {
-        match &self.target {
-            PartScope::One(scope) | PartScope::Keys(scope, _) => Some(*scope),
-            PartScope::Whole(layout) => Some(layout.scope_of(self.shard)),
-            PartScope::Unscoped { .. } => None,
-        }
-    }
-
-    /// Returns whether the part's target group and slots are still valid under `layout`.
-    #[inline]
-    pub(super) fn is_valid_in(&self, layout: &Layout) -> bool {
-        match &self.target {
-            PartScope::One(scope) | PartScope::Keys(scope, _) => {
-                layout.shard_of(*scope) == self.shard
-                    && !matches!(*scope, Scope::Slots { first, last }
-                        if first != last && layout.range_at(first).last < last)
-            }
-            PartScope::Whole(original) => {
-                original.map.slots(self.shard) == layout.map.slots(self.shard)
-            }
-            PartScope::Unscoped { .. } => !layout.has_shards(),
-        }
-    }
-}
 
 pub(super) enum Parts {
     One(Part),
@@ -184,57 +44,99 @@ impl Parts {
     /// Divides `work` into parts for the groups that own its data. Returns an error reply for the
     /// client, such as `CROSSSLOT`, if `work` cannot be routed.
     #[inline]
-    pub(super) fn route(work: &Work, layout: &Rc<Layout>, rng: &dyn Rng) -> Result<Self, Reply> {
+    pub(super) fn route(work: &Work, routes: &Routes) -> Result<Self, Reply> {
+        let layout = &routes.layout;
+        let namespaces = layout.map.namespaces();
         let scope = match work {
-            _ if !layout.has_shards() => return Ok(Self::One(unsharded_part(work))),
-            Work::Transaction(transaction) => scope_of(transaction, layout)?,
+            _ if !layout.has_shards() => return Ok(Self::One(unsharded_part(work, layout))),
+            Work::Transaction(transaction) => match namespaces.scope_of_transaction(transaction) {
+                Ok(scope) => check_one_shard(scope, layout)?,
+                Err(_)
+                    if namespaces.divides_cache_transaction(&routes.root.caches(), transaction) =>
+                {
+                    return ScatterGather::by_keys(layout, work).map(Self::Many);
+                }
+                Err(rejection) => return Err(rejection),
+            },
             Work::Command(command) => {
                 let call = command.as_call();
-                match Need::of(call.db, call.spec, call.args)? {
+                match namespaces.need(call.db, call.spec, call.args)? {
                     Need::One(scope) => scope,
-                    Need::Nothing => Scope::Root,
-                    Need::SeveralSlots => {
-                        return ScatterGather::by_keys(layout, &call).map(Self::Many);
-                    }
+                    Need::Nothing => namespaces.scope_without_keys(call.db),
+                    Need::SeveralSlots => return Self::divide(work, &call, routes),
                     Need::AllShards => {
+                        let rng = &*routes.env.rng;
                         return Ok(Self::Many(ScatterGather::by_shards(layout, &call, rng)));
                     }
                 }
             }
         };
-        Ok(Self::One(Part::new(layout.shard_of(scope), PartScope::One(scope))))
+        Ok(Self::One(Part::for_scope(layout, scope, |new| side_of(work, new))))
+    }
+
+    /// Routes the command `call` of `work`, whose keys have several scopes.
+    #[inline(never)]
+    fn divide(work: &Work, call: &Call<'_>, routes: &Routes) -> Result<Self, Reply> {
+        let namespaces = routes.layout.map.namespaces();
+        if is_divided(call.spec.id) || namespaces.divides_cache_write(&routes.root.caches(), call) {
+            return ScatterGather::by_keys(&routes.layout, work).map(Self::Many);
+        }
+        Err(namespaces.several_scopes(call.db, call.spec, call.args))
     }
 }
 
-fn scope_of(transaction: &Transaction, layout: &Layout) -> Result<Scope, Reply> {
-    let scope = Scope::of_transaction(transaction)?;
-    // Only an import transaction can span several slots, and one shard must own all of them.
-    if let Scope::Slots { first, last } = scope
+/// Returns which side of the planned split would execute `work`.
+#[cold]
+fn side_of(work: &Work, new: &NewNamespace) -> Side {
+    let scope = match work {
+        Work::Transaction(transaction) => new.namespaces.scope_of_transaction(transaction).ok(),
+        Work::Command(command) => {
+            let Call { db, spec, args, .. } = command.as_call();
+            match new.namespaces.need(db, spec, args) {
+                Ok(Need::One(scope)) => Some(scope),
+                Ok(Need::Nothing) => Some(new.namespaces.scope_without_keys(db)),
+                Ok(Need::SeveralSlots | Need::AllShards) | Err(_) => None,
+            }
+        }
+    };
+    match scope {
+        Some(scope) if scope.namespace == new.id => Side::Child,
+        Some(_) => Side::Parent,
+        None => Side::Both,
+    }
+}
+
+/// Checks that one shard owns the scope of a transaction. Only an import's transaction can span
+/// several slots.
+fn check_one_shard(full: FullScope, layout: &Layout) -> Result<FullScope, Reply> {
+    if let Scope::Slots { first, last } = full.scope
         && first != last
     {
-        let slots = layout.map.slots(layout.shard_of(scope));
+        let slots = layout.map.slots(layout.map.shard_of_scope(full));
         let mut ranges = slots.into_iter().flat_map(|slots| slots.ranges());
         if !ranges.any(|range| range.contains(&first) && range.contains(&last)) {
             return Err(several_slots());
         }
     }
-    Ok(scope)
+    Ok(full)
 }
 
 /// Routes `work` to the root group while the cluster has no shards. Cross-slot restrictions are not
 /// checked here: they apply only once the root group rejects the request after the first split.
 #[inline(never)]
-fn unsharded_part(work: &Work) -> Part {
+fn unsharded_part(work: &Work, layout: &Layout) -> Part {
     let need = |call: Call<'_>| Need::of(call.db, call.spec, call.args);
     let has_watches =
         matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
     let has_keys = has_watches
         || work.any_call(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
     let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(Need::Nothing));
-    Part::new(
-        ShardId::ROOT,
-        if is_root_only { PartScope::One(Scope::Root) } else { PartScope::Unscoped { has_keys } },
-    )
+    if is_root_only {
+        return Part::for_root();
+    }
+    // In a whole default namespace, a script that declares no keys can still access any key.
+    let stays_whole = layout.split.as_ref().is_some_and(|split| !split.is_slots_only());
+    Part::unscoped(has_keys || stays_whole)
 }
 
 /// Whether a client's request can modify data, which determines when a retry is safe.
@@ -291,8 +193,7 @@ impl Submission {
 
     /// Creates a submission without a saved copy of the request, so it cannot be retried.
     pub(super) fn without_request(state: State) -> Self {
-        let part =
-            Part { state, ..Part::new(ShardId::ROOT, PartScope::Unscoped { has_keys: true }) };
+        let part = Part { state, ..Part::unscoped(true) };
         let parts = Parts::One(part);
         let attached_scripts = Vec::new();
         Self {
@@ -322,21 +223,20 @@ impl Submission {
     }
 
     /// Recomputes the target group and slots of each held part that is no longer valid under
-    /// `layout`.
-    pub(super) fn reroute(&mut self, layout: &Rc<Layout>, rng: &dyn Rng) {
+    /// the current layout.
+    pub(super) fn reroute(&mut self, routes: &Routes) {
+        let layout = &routes.layout;
         let needs_reroute = |part: &Part| part.is_held() && !part.is_valid_in(layout);
         let Some(saved) = &self.saved else { return };
         if !self.parts.all().iter().any(needs_reroute) {
             return;
         }
         match (&mut self.parts, &saved.work) {
-            (Parts::Many(scatter), Work::Command(command)) => {
-                scatter.reroute(layout, &command.as_call());
+            (Parts::Many(scatter), work) => scatter.reroute(layout, work),
+            (Parts::One(part), _) if matches!(part.target, PartScope::Shard(_)) => {
+                *part = Part::for_shard(layout, part.shard).replacing(part);
             }
-            (Parts::One(Part { target: target @ PartScope::Whole(_), .. }), _) => {
-                *target = PartScope::Whole(Rc::clone(layout));
-            }
-            (parts, work) => match Parts::route(work, layout, rng) {
+            (parts, work) => match Parts::route(work, routes) {
                 Ok(mut new) => {
                     let routes_version = parts.all().first().map_or(0, |part| part.routes_version);
                     new.all_mut().iter_mut().for_each(|part| part.routes_version = routes_version);

@@ -3,6 +3,7 @@
 
 mod changes;
 mod members;
+mod namespaces;
 mod random;
 mod world;
 

@@ -6,20 +6,22 @@ use std::rc::Rc;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::command::{self, Family};
-use quorate_api::scope::{Scope, ScopedSession};
+use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, OwnedArgs, OwnedCall, Reply, Spec,
     Transaction,
 };
 
+use super::divide::{reduce_command, reduce_transaction};
 use super::exchange::{BoxedRequest, Caller, SessionId, Waiting};
 use super::group_set::GroupSet;
+use super::part::{Part, PartScope};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{ScriptCache, Sha};
 use super::slot_set::slots_of;
-use super::submission::{Part, PartScope, Submission};
+use super::submission::Submission;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
 /// empty.
@@ -51,9 +53,18 @@ pub(super) struct UpstreamSessions {
     pub(super) all: Vec<UpstreamSession>,
     /// The groups to which the client has ever sent a request.
     used_groups: GroupSet,
-    /// The slot and hash of each script whose body is attached to one of the client's in-flight
-    /// requests. Later requests for the same slot need not include the body again.
-    scripts_in_flight: BTreeSet<(u16, Sha)>,
+    /// The destination and hash of each script whose body is attached to one of the client's
+    /// in-flight requests. Later requests for the same destination need not include the body again.
+    scripts_in_flight: BTreeSet<(Destination, Sha)>,
+}
+
+/// A shard, a version and a slot. During a split, a shard can reject one request and accept the
+/// next request only if their destinations differ.
+type Destination = (ShardId, u32, u16);
+
+fn destination_of(part: &Part) -> Option<Destination> {
+    let FullScope { scope, version, .. } = part.scope()?;
+    Some((part.shard, version, *slots_of(scope).start()))
 }
 
 /// The request that the router sends to a member in place of the client's original request.
@@ -154,7 +165,7 @@ impl UpstreamSessions {
         let (call, new_args) = match (&saved.work, rewrite) {
             (Work::Command(command), Rewrite::Unchanged) => {
                 if root.is_none() && !command.has_idempotency_key() {
-                    let scope = scope.unwrap_or(Scope::Root);
+                    let scope = scope.unwrap_or(FullScope::ROOT);
                     return routes.queue_saved(upstream, id, scope, command, consistency);
                 }
                 (command.as_call(), None)
@@ -168,7 +179,7 @@ impl UpstreamSessions {
                     None => routes.queue_boxed(
                         upstream,
                         id,
-                        BoxedRequest::Transact(scope.unwrap_or(Scope::Root), transaction),
+                        BoxedRequest::Transact(scope.unwrap_or(FullScope::ROOT), transaction),
                     ),
                 };
             }
@@ -178,7 +189,7 @@ impl UpstreamSessions {
         let call = Call { args, consistency, ..call };
         match root {
             Some(root) => root.submit(call),
-            None => routes.queue_call(upstream, id, scope.unwrap_or(Scope::Root), &call),
+            None => routes.queue_call(upstream, id, scope.unwrap_or(FullScope::ROOT), &call),
         }
     }
 
@@ -226,7 +237,7 @@ impl UpstreamSessions {
             && let Some(root) = &mut self.root
         {
             match part.scope() {
-                Some(scope) => root.act_in(scope),
+                Some(scope) => root.set_scope(scope),
                 None => root.forget_scope(),
             }
             if let Some(Caller { consistency, acl_version, sender }) = new_settings {
@@ -271,6 +282,9 @@ impl UpstreamSessions {
         let command = match &saved.work {
             Work::Command(command) => command,
             Work::Transaction(transaction) => {
+                if let PartScope::Keys(_, positions) = &part.target {
+                    return Rewrite::Transaction(reduce_transaction(transaction, positions));
+                }
                 let mut transaction = Transaction::clone(transaction);
                 for call in &mut transaction.calls {
                     let args = call.args.as_args();
@@ -301,10 +315,9 @@ impl UpstreamSessions {
                 Rewrite::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
             }
             (PartScope::Keys(_, positions), _) => {
-                let words = [&0].into_iter().chain(positions).map(|at| args.at(*at));
-                Rewrite::Command(spec, OwnedArgs::new(words))
+                Rewrite::Command(spec, reduce_command(spec, args, positions.iter().copied()))
             }
-            (PartScope::Whole(_), _) if spec.id == Id::Randomkey => {
+            (PartScope::Shard(_), _) if spec.id == Id::Randomkey => {
                 let calls = [command::spec(Id::Dbsize), spec].map(|spec| {
                     let args = OwnedArgs::new([spec.name]);
                     OwnedCall { spec, db, args, consistency, idempotency: None }
@@ -342,15 +355,13 @@ impl UpstreamSessions {
             Id::EvalshaRo => Id::EvalRo,
             _ => return None,
         });
-        // In-flight script bodies are recorded per slot: during a split, a shard may reject the
-        // request that carries the body and still accept a request for another slot.
-        let slot = *slots_of(part.scope()?).start();
+        let destination = destination_of(part)?;
         let (sha, body) = scripts.missing_from(part.shard, args.at(1))?;
-        if self.scripts_in_flight.contains(&(slot, sha)) {
+        if self.scripts_in_flight.contains(&(destination, sha)) {
             return None;
         }
         if eval.is_write() {
-            self.scripts_in_flight.insert((slot, sha));
+            self.scripts_in_flight.insert((destination, sha));
             attached_scripts.push(sha);
         }
         let words = [eval.name.as_bytes(), &body].into_iter().chain(args.iter_from(2));
@@ -385,9 +396,9 @@ impl UpstreamSessions {
         attached_scripts: Vec<Sha>,
         answer: &Answer,
     ) {
-        let slot = part.scope().map_or(0, |scope| *slots_of(scope).start());
+        let destination = destination_of(part).unwrap_or_default();
         for sha in attached_scripts {
-            self.scripts_in_flight.remove(&(slot, sha));
+            self.scripts_in_flight.remove(&(destination, sha));
             if answer.as_ref().is_ok_and(has_certainly_run) {
                 scripts.mark_cached(part.shard, &sha);
             }

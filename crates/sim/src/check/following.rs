@@ -4,7 +4,7 @@
 //! | property | guarantee |
 //! | --- | --- |
 //! | `shard votes` | Each shard has the members and voters that its placement specifies, or the same as the root group if there is no placement. No move is unfinished. |
-//! | `copies` | Each shard has the same users, functions and settings as the root group. |
+//! | `copies` | Each shard has the same users, functions, settings and list of caches as the root group. |
 //! | `leads` | Within the policy's preferred zone, a shard's leader leads at most one shard more than any other voter of that shard. |
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
+use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_api::{EvictionSettings, KeyEvents, Status};
@@ -32,6 +33,7 @@ pub struct Copied {
     libraries: Option<Vec<Bytes>>,
     events: KeyEvents,
     eviction: EvictionSettings,
+    caches: Arc<PrefixSet>,
 }
 
 impl Copied {
@@ -42,6 +44,7 @@ impl Copied {
             libraries: state.freeze().code().libraries().ok(),
             events: state.key_events(),
             eviction: state.eviction_settings(),
+            caches: Arc::clone(state.caches()),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | property | guarantee |
 //! | --- | --- |
-//! | `one owner` | Two groups never serve a slot at the same time. After the faults, each group owns the slots that the shard map assigns to it. |
+//! | `one owner` | Two groups never serve a key at the same time. After the faults, each group owns the keys that the shard map assigns to it. |
 //! | `fork` | A learner forks into the child shard exactly at the SPLIT entry. Until then, it is checked as a member of the parent shard. |
 //! | `never undone` | Slots return to the parent shard only at an operator's request. |
 //! | `splits end` | After the faults, no split is planned or in progress, and all members of the root group have the same layout. |
@@ -10,38 +10,50 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::shards::{ShardId, Slots};
+use quorate_api::shards::{KeySet, ShardId, Slots};
 use quorate_node::Node;
 use quorate_node::shards::{Layout, Stage};
 
+use super::ownership::compare;
 use super::violation::Violation;
 
-/// The slots of each group, in the newest state that any member has had.
+/// The keys of each group, in the newest state that any member has had.
 #[derive(Debug, Default)]
-pub struct Owners(BTreeMap<ShardId, Slots>);
+pub struct Owners(BTreeMap<ShardId, KeySet>);
 
 impl Owners {
-    /// `group` serves these `slots` now. A child does so from its first commit on.
-    pub fn see(&mut self, group: ShardId, slots: &Slots) -> Option<Violation> {
-        if self.0.get(&group) == Some(slots) {
+    /// Records that `group` now serves `keys`. A child does so from its first commit on.
+    pub fn see(&mut self, group: ShardId, keys: &KeySet) -> Option<Violation> {
+        if self.0.get(&group) == Some(keys) {
             return None;
         }
-        self.0.insert(group, slots.clone());
+        self.0.insert(group, keys.clone());
         self.0.iter().filter(|(other, _)| **other != group).find_map(|(other, its)| {
-            let both = slots.filter(|slot| its.contains(slot));
-            let evidence = || format!("it serves {both}, and so does {}", other.name());
-            (both.count() > 0).then(|| Violation::new("one owner", evidence()))
+            let both = compare([keys, its], overlap)?;
+            let evidence = format!("this group and {} serve {both}", other.name());
+            Some(Violation::new("one owner", evidence))
         })
     }
 
-    /// After the faults. The map gives each slot to exactly one group.
+    /// Checks, after the faults, that each group serves exactly the keys that the map assigns.
     pub fn differences(&self, layout: &Layout) -> Option<Violation> {
-        let of_root = if layout.map.count() == 0 { Slots::all() } else { Slots::default() };
-        let mut due = [(ShardId::ROOT, &of_root)].into_iter().chain(layout.map.iter());
-        let (group, slots) = due.find(|(group, slots)| self.0.get(group) != Some(slots))?;
-        let (name, own) = (group.name(), self.0.get(&group));
-        Some(Violation::new("one owner", format!("{name} has {own:?}, and in the map {slots}")))
+        let of_root = if layout.map.count() == 0 { KeySet::all() } else { KeySet::default() };
+        let of_shards = layout.map.owners().iter().map(|owner| (owner.shard, owner.keys()));
+        [(ShardId::ROOT, of_root)].into_iter().chain(of_shards).find_map(|(group, due)| {
+            let difference = match self.0.get(&group) {
+                Some(own) => compare([own, &due], |own, due| own != due)?,
+                None => "the group has not started".to_owned(),
+            };
+            let evidence = format!("{} and the map differ: {difference}", group.name());
+            Some(Violation::new("one owner", evidence))
+        })
     }
+}
+
+fn overlap(one: &Slots, other: &Slots) -> bool {
+    one.ranges().iter().any(|range| {
+        other.ranges().iter().any(|it| it.start() <= range.end() && range.start() <= it.end())
+    })
 }
 
 /// A learner forks from a state at `index`, which has this `stage`.
@@ -94,6 +106,7 @@ pub fn at_rest(
 mod tests {
     use std::sync::Arc;
 
+    use quorate_api::prefix::Prefix;
     use quorate_api::shards::ShardMap;
 
     use super::*;
@@ -101,13 +114,27 @@ mod tests {
     #[test]
     fn a_slot_with_two_owners_or_with_none_is_found() {
         let layout = Layout { map: Arc::new(ShardMap::even(2)), ..Layout::default() };
-        let half = |shard| layout.map.slots(ShardId(shard)).unwrap();
+        let half = |shard| layout.map.owner(ShardId(shard)).unwrap().keys();
         let mut owners = Owners::default();
-        assert!(owners.see(ShardId::ROOT, &Slots::default()).is_none());
-        assert!(owners.see(ShardId(1), half(1)).is_none());
+        assert!(owners.see(ShardId::ROOT, &KeySet::default()).is_none());
+        assert!(owners.see(ShardId(1), &half(1)).is_none());
         assert!(owners.differences(&layout).is_some(), "the child has not begun");
-        assert!(owners.see(ShardId(2), half(2)).is_none());
+        assert!(owners.see(ShardId(2), &half(2)).is_none());
         assert!(owners.differences(&layout).is_none());
-        assert!(owners.see(ShardId(1), &Slots::all()).is_some());
+        assert!(owners.see(ShardId(1), &KeySet::all()).is_some());
+    }
+
+    #[test]
+    fn nested_namespaces_overlap_only_if_a_parent_keeps_its_old_table() {
+        let (mut map, mut owners) = (ShardMap::even(1), Owners::default());
+        for prefix in ["a:", "a:b:"] {
+            let plan = map.plan_namespace(&[Prefix::new(0, prefix).unwrap()]).unwrap();
+            let before = map.owner(plan.parent).unwrap().keys();
+            map = map.after(&plan).unwrap();
+            let [parent, child] = [plan.parent, plan.child].map(|it| map.owner(it).unwrap().keys());
+            assert_eq!(owners.see(plan.parent, &before), None);
+            assert!(owners.see(plan.child, &child).is_some(), "both groups serve {prefix}");
+            assert_eq!(owners.see(plan.parent, &parent), None);
+        }
     }
 }

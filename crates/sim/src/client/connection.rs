@@ -342,7 +342,8 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
 /// First words of errors that say: nothing was changed and nothing will be.
 const NOT_APPLIED: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "OVERLOADED", "EXECABORT"];
 
-fn outcome(commands: &[Command], mut frames: Vec<Frame>) -> Outcome {
+/// Interprets the replies to one operation. The last of `frames` decides the outcome.
+pub fn outcome(commands: &[Command], mut frames: Vec<Frame>) -> Outcome {
     let last = frames.pop();
     let frames = match last {
         Some(Frame::Error(text)) => {

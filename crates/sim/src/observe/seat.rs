@@ -107,7 +107,7 @@ impl Seat {
 
     /// With shards, looks at a state that no member of its group has had before.
     fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
-        let Standing { group, slots, stage, .. } = &*self.standing.borrow();
+        let Standing { group, keys, stage, .. } = &*self.standing.borrow();
         let Some(group) = self.group.and(*group) else { return };
         self.check_in(group, |checks| {
             if state.applied() <= checks.newest {
@@ -117,8 +117,8 @@ impl Seat {
             let had_foreign = std::mem::replace(&mut checks.has_foreign, state.has_foreign());
             let looks = looks_at_keys || (had_foreign && !checks.has_foreign);
             let serves = *stage != Some(Stage::Forked { at: Index(state.applied()) });
-            let twice = serves.then(|| self.watch.owners.borrow_mut().see(group, slots));
-            twice.flatten().or_else(|| looks.then(|| ownership::check(group, slots, state))?)
+            let twice = serves.then(|| self.watch.owners.borrow_mut().see(group, keys));
+            twice.flatten().or_else(|| looks.then(|| ownership::check(keys, state))?)
         });
     }
 

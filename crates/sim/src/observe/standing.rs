@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::shards::{ShardId, Slots};
+use quorate_api::shards::{KeySet, ShardId};
 use quorate_consensus::Configuration;
 use quorate_node::observer::Catalog;
 use quorate_node::shards::Stage;
@@ -16,7 +16,7 @@ pub(super) struct Standing {
     /// The group whose history the state is a part of. A member that a split has made passes
     /// through the states of its forebears. `None`: the state does not tell yet.
     pub(super) group: Option<ShardId>,
-    pub(super) slots: Slots,
+    pub(super) keys: KeySet,
     /// The number of the group's last split.
     pub(super) split: u64,
     pub(super) stage: Option<Stage>,
@@ -39,16 +39,18 @@ impl Standing {
         let (record, layout) = (catalog.split(), catalog.layout());
         let stage = record.map(|record| record.stage);
         let has_given = matches!(stage, Some(Stage::Made { .. } | Stage::Ended));
-        let (group, slots) = match catalog.ownership() {
-            Some(owner) => (Some(owner.shard), owner.slots.clone()),
-            None if first_shards > 0 => ((own.0 <= first_shards).then_some(own), Slots::default()),
-            None => (Some(ShardId::ROOT), if has_given { Slots::default() } else { Slots::all() }),
+        let (group, keys) = match catalog.ownership() {
+            Some(owner) => (Some(owner.shard), owner.keys()),
+            None if first_shards > 0 => ((own.0 <= first_shards).then_some(own), KeySet::default()),
+            None => {
+                (Some(ShardId::ROOT), if has_given { KeySet::default() } else { KeySet::all() })
+            }
         };
         let voters = configuration.voters.iter().chain(&configuration.voters_outgoing);
         let learners = catalog.members().forking().count();
         Self {
             group,
-            slots,
+            keys,
             split: record.map_or(0, |record| record.plan.number),
             stage,
             has_all_learners: record.is_some_and(|record| record.plan.machines.len() == learners),

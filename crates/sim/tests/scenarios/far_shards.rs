@@ -30,7 +30,8 @@ fn four_machines() -> Sim {
 fn plan(sim: &mut Sim) {
     let names = |count| Vec::from_iter((1..=count).map(|it| format!("n{it}")));
     let slots = Slots::all().filter(|slot| slot >= 8192);
-    let split = Split { number: 0, parent: ShardId::FIRST, child: FAR, slots, machines: names(3) };
+    let split =
+        Split { parent: ShardId::FIRST, child: FAR, slots, machines: names(3), ..Split::default() };
     change_layout(sim, |it| (it.split, it.placement) = (Some(split.clone()), vec![names(4)]));
 }
 

@@ -192,7 +192,7 @@ fn until_split(sim: &mut Sim) {
     right_when(sim, "SPLIT", |sim| stages(sim, ShardId::FIRST).iter().any(is_made));
 }
 
-fn cut_group(sim: &Sim, group: u16, ones: &[u64]) {
+pub(crate) fn cut_group(sim: &Sim, group: u16, ones: &[u64]) {
     for (one, other) in ones.iter().flat_map(|one| (1..=3).map(move |other| (*one, other))) {
         sim.world.wire().cut_for(Some(group), sim.host(one), sim.host(other));
         sim.world.wire().cut_for(Some(group), sim.host(other), sim.host(one));
@@ -245,7 +245,8 @@ fn a_late_member_reads_nothing_old(seed: u64) -> bool {
     sim.run_for(Duration::from_secs(3));
     assert_eq!(sim.ask(1, &Vec::from_iter(many().iter().map(String::as_str))).0, ok());
     let (parent, child, slots) = (ShardId::ROOT, ShardId::FIRST, Slots::all());
-    let plan = Split { number: 0, parent, child, slots, machines: vec!["n1".into(), "n2".into()] };
+    let machines = vec!["n1".into(), "n2".into()];
+    let plan = Split { parent, child, slots, machines, ..Split::default() };
     change_layout(&mut sim, |layout: &mut Layout| layout.split = Some(plan.clone()));
     sim.until("the map", |sim| sim.node(1).layout().is_some_and(|it| it.map.count() == 1));
     assert_eq!(sim.ask(1, &["SET", "a", "new"]).0, ok());

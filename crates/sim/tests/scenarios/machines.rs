@@ -81,7 +81,7 @@ fn a_small_machine_holds_the_shards_to_its_limit_but_not_long_after_it_has_died(
 }
 
 #[test]
-fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_its_half() {
+fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_the_memory() {
     let mut sim = with_limits([4, 4, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
     let held = |sim: &mut Sim| {
@@ -91,7 +91,7 @@ fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_its_half(
             sim.status(3).keys() * VALUE_BYTES * 100 / LIMIT
         })
     };
-    for (tag, percents) in [(TAGS[0], [85..100, 0..1]), (TAGS[1], [40..50, 40..50])] {
+    for (tag, percents) in [(TAGS[0], [85..100, 0..1]), (TAGS[1], [0..50, 40..100])] {
         for n in 0..LIMIT * 5 / 4 / VALUE_BYTES {
             assert!(matches!(write(&mut sim, 1, &format!("{tag}{n}")), Frame::Int(_)));
         }
@@ -118,9 +118,6 @@ fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
     sim.run_for(Duration::from_secs(11));
     for n in 0..keys.len() {
         assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
-        // Followers learn of an eviction with the next heartbeat, and report it a tick later. A
-        // client that outruns those reports can get a transient OOM.
-        sim.run_for(Duration::from_millis(100));
     }
 }
 
@@ -171,6 +168,39 @@ fn the_largest_shard_of_a_full_cache_keeps_a_new_lock() {
         assert_eq!(sim.ask(1, &["SET", &lock, "mine", "EX", "99"]).0, ok());
         sim.run_for(Duration::from_secs(9));
         assert_eq!(sim.ask(1, &["DEL", &lock]).0, Frame::Int(1));
+    }
+}
+
+#[test]
+fn a_busy_shard_displaces_the_cold_keys_of_a_smaller_shard() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
+    write_most(&mut sim, TAGS[0]);
+    sim.run_for(Duration::from_secs(10));
+    for n in 0..55 {
+        assert!(matches!(write(&mut sim, 1, &format!("{}{n}", TAGS[1])), Frame::Int(_)), "{n}");
+    }
+    sim.run_for(Duration::from_secs(2));
+    let [cold, busy] = [1, 2].map(|shard| {
+        sim.group = ShardId(shard);
+        sim.status(1).keys()
+    });
+    assert!(busy == 55 && (cold + busy) * VALUE_BYTES <= LIMIT, "{cold} and {busy} keys");
+}
+
+#[test]
+fn a_renewed_lock_beside_a_backlog_outlasts_pages_that_nobody_reads() {
+    let mut sim = with_limits([1, 1, 1]);
+    assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
+    let (lock, page) = (format!("{}lock", TAGS[0]), "x".repeat(100_000));
+    // The lock comes first, so only a sample can show that the backlog cannot be evicted.
+    assert_eq!(sim.ask(1, &["SET", &lock, "mine", "EX", "600"]).0, ok());
+    write_most(&mut sim, TAGS[0]);
+    for n in 0..50 {
+        let key = format!("{}page{n}", TAGS[n % 2]);
+        assert_eq!(sim.ask(1, &["SET", &key, &page, "EX", "3600"]).0, ok());
+        assert_eq!(sim.ask(1, &["EXPIRE", &lock, "600"]).0, Frame::Int(1), "after page {n}");
+        sim.run_for(Duration::from_millis(100));
     }
 }
 

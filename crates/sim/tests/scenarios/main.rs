@@ -31,6 +31,7 @@ mod long;
 mod machines;
 mod memory;
 mod moves;
+mod namespaces;
 mod older_disk;
 mod overtaking;
 mod pipelines;

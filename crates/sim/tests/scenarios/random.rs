@@ -11,6 +11,7 @@ mod batches;
 mod lists;
 mod machines;
 mod model;
+mod namespaces;
 mod operator;
 mod promises;
 mod shared_memory;

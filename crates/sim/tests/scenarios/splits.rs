@@ -57,7 +57,7 @@ fn with_keys(seed: u64, machines: u64, engine: EngineKind, shards: u16) -> Sim {
 }
 
 #[track_caller]
-fn wait<T>(sim: &mut Sim, work: impl Future<Output = T>) -> T {
+pub(crate) fn wait<T>(sim: &mut Sim, work: impl Future<Output = T>) -> T {
     let (mut work, limit) = (pin!(work), sim.world.now() + LONG);
     loop {
         if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -78,7 +78,7 @@ pub(crate) fn right_when(sim: &mut Sim, what: &str, done: impl Fn(&Sim) -> bool)
     }
 }
 
-fn members(sim: &Sim, group: ShardId) -> Vec<Node> {
+pub(crate) fn members(sim: &Sim, group: ShardId) -> Vec<Node> {
     let all = sim.cluster.watch().members().into_iter().filter(|(_, of, _)| *of == group);
     all.map(|(.., node)| node).filter(|node| node.status().stopped.is_none()).collect()
 }
@@ -92,7 +92,7 @@ fn is_made(sim: &Sim, parent: ShardId) -> bool {
     stages(sim, parent).iter().any(|stage| matches!(stage, Stage::Made { .. }))
 }
 
-fn layout(sim: &Sim) -> Layout {
+pub(crate) fn layout(sim: &Sim) -> Layout {
     let known = members(sim, ROOT).into_iter().filter_map(|root| root.layout());
     known.max_by_key(|layout| layout.version).as_deref().cloned().unwrap_or_default()
 }
@@ -108,7 +108,7 @@ pub(crate) fn change_layout(sim: &mut Sim, change: impl Fn(&mut Layout)) {
 fn plan(sim: &mut Sim, parent: ShardId) {
     let machines = Vec::from_iter((1..=sim.cluster.hosts().len()).map(|it| format!("n{it}")));
     let slots = Slots::all().filter(|slot| parent == ROOT || slot >= 8192);
-    let split = Split { number: 0, parent, child: ShardId(parent.0 + 1), slots, machines };
+    let split = Split { parent, child: ShardId(parent.0 + 1), slots, machines, ..Split::default() };
     change_layout(sim, |layout| layout.split = Some(split.clone()));
 }
 
@@ -120,7 +120,7 @@ fn submit(node: &Node, words: &[&str]) -> Box<dyn ScopedSession> {
 }
 
 #[track_caller]
-fn answer(sim: &mut Sim, mut session: Box<dyn ScopedSession>) -> Answer {
+pub(crate) fn answer(sim: &mut Sim, mut session: Box<dyn ScopedSession>) -> Answer {
     wait(sim, poll_fn(|cx| session.poll_answer(cx)))
 }
 

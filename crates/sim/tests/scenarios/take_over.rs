@@ -57,7 +57,7 @@ fn stop_all(sim: &mut Sim, numbers: &[u64]) {
 }
 
 /// Makes a cluster of node `number`, with the settings that it had, and waits until it leads.
-fn promote(sim: &mut Sim, number: u64, takes_over: bool) {
+pub(crate) fn promote(sim: &mut Sim, number: u64, takes_over: bool) {
     sim.stop(number, Kill::Process);
     let (host, is_done) = (sim.host(number), Rc::new(Cell::new(false)));
     let done = Rc::clone(&is_done);

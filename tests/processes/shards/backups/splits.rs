@@ -18,7 +18,7 @@ use crate::shards::{shards, three_machines, wait_for_members};
 
 /// Gives an order about the shards, and waits for its end.
 #[track_caller]
-fn order(cluster: &Cluster, words: &[&str]) {
+pub(super) fn order(cluster: &Cluster, words: &[&str]) {
     // A node that has just started may not know yet how much room it has.
     until("the order is accepted", LONG, || {
         let ended = run(&[&["shard"], words, &["--addr", cluster.addr(0)]].concat());
@@ -27,27 +27,27 @@ fn order(cluster: &Cluster, words: &[&str]) {
     });
 }
 
-fn count(cluster: &Cluster) -> usize {
+pub(super) fn count(cluster: &Cluster) -> usize {
     shards(cluster, 0).map_or(0, |shards| shards.len())
 }
 
 /// Asserts that each key has `value`, and is in one shard only.
 #[track_caller]
-fn assert_has(cluster: &Cluster, node: usize, value: &str) {
+pub(super) fn assert_has(cluster: &Cluster, node: usize, value: &str) {
     assert_eq!(values(cluster, node), [value; 4]);
     assert_eq!(cluster.ask::<Vec<String>>(node, &["KEYS", "*"]).len(), KEYS.len());
 }
 
 /// Writes `value`, and returns a time at which the archive has it, and nothing later.
 #[track_caller]
-fn archived(cluster: &Cluster, value: &str) -> String {
+pub(super) fn archived(cluster: &Cluster, value: &str) -> String {
     set_all(cluster, 0, value);
     let time = exact_time(quorate::env::real::env().clock.wall_ms());
     wait_until_archived(cluster, 0);
     time
 }
 
-fn with_archive(place: &str) -> [&str; 6] {
+pub(super) fn with_archive(place: &str) -> [&str; 6] {
     ["--backup-to", place, "--backup-every", "999999d", "--archive-every", "1s"]
 }
 
@@ -127,7 +127,7 @@ fn backups_that_meet_splits_have_each_key_once() {
     });
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     fs::remove_dir_all(to).unwrap_or_default();
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }

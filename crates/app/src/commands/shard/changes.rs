@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_api::prefix::Prefix;
+use quorate_api::shards::ShardMap;
 use quorate_api::{duration, size};
 use quorate_client::http::{Answer, Cluster, Server};
 use quorate_client::progress::{self, Progress};
@@ -12,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::items;
 use crate::commands::member::{MEMBERS, PAUSE, STALLED, view};
+use crate::commands::prefixes::from_json;
 use crate::failure::Failure;
 
 /// The request for what is under way.
@@ -106,6 +110,38 @@ impl Watch<'_> {
             clock.sleep(PAUSE).await;
         }
     }
+}
+
+/// Decodes the shard map in the response to [`CHANGES`].
+pub(crate) fn shard_map(changes: &Value) -> Result<ShardMap, Failure> {
+    let decode = || {
+        let slots = items(&changes["slots"]).map(|slots| slots.as_str()?.parse().ok());
+        let encoded = changes["encoded_namespaces"].as_str().unwrap_or_default();
+        let encoded = BASE64_STANDARD.decode(encoded).ok()?;
+        ShardMap::with_namespaces(slots.collect::<Option<_>>()?, &encoded)
+    };
+    decode().ok_or_else(|| {
+        Failure::other("the node's shard map can't be read: use the node's version of quorate")
+    })
+}
+
+/// Returns the shards of the namespace with the sorted `prefixes`, according to the response to
+/// [`CHANGES`]. An empty list selects the default namespace.
+pub(super) fn shards_of(changes: &Value, prefixes: &[Prefix]) -> Vec<u64> {
+    if changes["namespaces"].is_null() && prefixes.is_empty() {
+        return (1..=items(&changes["slots"]).count() as u64).collect();
+    }
+    items(&changes["namespaces"])
+        .filter(|namespace| from_json(&namespace["prefixes"]).as_deref() == Some(prefixes))
+        .flat_map(|namespace| items(&namespace["shards"]).filter_map(Value::as_u64))
+        .collect()
+}
+
+/// Returns the shard that has exactly `slots` of the default namespace.
+pub(super) fn owner_of(changes: &Value, slots: &str) -> Option<u64> {
+    let default = shards_of(changes, &[]);
+    let mut all = (1_u64..).zip(items(&changes["slots"]));
+    all.find(|(shard, own)| *own == slots && default.contains(shard)).map(|(shard, _)| shard)
 }
 
 /// A node's text, for a terminal.

@@ -3,12 +3,16 @@
 use quorate_api::shards::Slots;
 use serde_json::{Value, json};
 
-use super::changes::Watch;
+use super::changes::{Watch, owner_of, shards_of};
 use super::{REQUEST, items};
 use crate::failure::Failure;
 
-const NEVER_MERGED: &str = "This can't be undone: shards are never merged.";
-const CHECKS_PASSED: &str = "The cluster's checks passed.";
+pub(super) const NO_OLD_MEMBERS: &str =
+    "Embedded nodes and versions before 0.4.0 can no longer be members.";
+pub(super) const NEVER_MERGED: &str = "This can't be undone: shards are never merged.";
+pub(super) const EVICTS: &str = "Each split temporarily copies an entire shard. If memory is full, \
+    cache keys are evicted to make room for the copy.";
+pub(super) const CHECKS_PASSED: &str = "The cluster's checks passed.";
 
 /// What changes for clients and operators when a cluster gets its first shard.
 const FIRST_SPLIT: [&str; 5] = [
@@ -20,18 +24,19 @@ const FIRST_SPLIT: [&str; 5] = [
      detect programs that rely on this order.",
     "With --cluster-mode, Cluster clients see several masters and no replicas. Pipelines over \
      several slots then fail inside ioredis, and so do reads in clients that demand a replica.",
-    "Embedded nodes and versions before 0.4.0 can no longer be members.",
+    NO_OLD_MEMBERS,
 ];
 
 /// The side effects of growing to `shards`, which even a script prints. `before` is the response
 /// to the request for changes.
 pub(super) async fn growth_warnings(watch: &Watch<'_>, before: &Value, shards: u64) -> Vec<String> {
-    let current = items(&before["slots"]).count() as u64;
+    let current = shards_of(before, &[]).len() as u64;
     let mut warnings = Vec::new();
     if current == 0 {
         warnings.extend(FIRST_SPLIT.map(str::to_owned));
     }
-    if shards > current.max(1) {
+    // The key counts do not distinguish namespaces.
+    if shards > current.max(1) && before["namespaces"].is_null() {
         match watch.server.ask(watch.env, "GET /v1/node", &Value::Null).await {
             Ok(node) => warnings.extend(undivided_databases(&node)),
             Err(why) => warnings.push(format!(
@@ -51,7 +56,7 @@ fn undivided_databases(node: &Value) -> Option<String> {
     let effect = if undivided == total { "will be empty" } else { "get only the remaining keys" };
     (undivided > total / 2).then(|| {
         format!(
-            "{undivided} of {total} keys are in the databases 1 to 15, which always stay in shard \
+            "{undivided} of {total} keys are in the databases 1 to 15, which stay in shard \
              1. Only database 0 is divided, so the other shards {effect}."
         )
     })
@@ -79,15 +84,17 @@ pub(super) async fn of_growth(
     (shards, force): (u64, bool),
 ) -> Result<Vec<String>, Failure> {
     let unchecked = check(watch, "grow", &json!({ "shards": shards, "force": force })).await?;
-    let current = items(&before["slots"]).count() as u64;
+    let current = shards_of(before, &[]).len() as u64;
     if shards <= current {
         return Ok(Vec::from_iter(unchecked));
     }
-    let mut lines = vec![format!("The number of shards grows from {current} to {shards}.")];
+    let place = if before["namespaces"].is_null() { "" } else { " in the default namespace" };
+    let mut lines = vec![format!("The number of shards{place} grows from {current} to {shards}.")];
     if current > 0 {
         lines.push(NEVER_MERGED.to_owned());
     }
     lines.extend(growth_warnings(watch, before, shards).await);
+    lines.push(EVICTS.to_owned());
     if force && let Err(why) = check(watch, "grow", &json!({ "shards": shards })).await {
         lines.push(format!("Without --force, this would fail: {why}"));
     } else if unchecked.is_none() {
@@ -104,7 +111,7 @@ pub(super) async fn of_split(
 ) -> Result<Vec<String>, Failure> {
     let slots = slots.to_string();
     let unchecked = check(watch, "split", &json!({ "slots": slots })).await?;
-    if items(&before["slots"]).any(|own| *own == slots) {
+    if owner_of(before, &slots).is_some() {
         return Ok(Vec::new());
     }
     let lines = [
@@ -142,10 +149,14 @@ pub(super) fn of_adoption(before: &Value) -> Result<Vec<String>, Failure> {
             "no split is in progress, so there are no slots to return to a parent shard",
         ));
     };
+    let keys = match split["namespace_label"].as_str() {
+        Some(label) => format!("keys of {label}"),
+        None => format!("slots {slots}"),
+    };
     let nodes = Vec::from_iter(items(&split["machines"]).filter_map(Value::as_str)).join(", ");
     Ok(vec![
         format!(
-            "Shard {} is abandoned, and the slots {slots} return to their previous owner.",
+            "Shard {} is abandoned, and the {keys} return to their previous owner.",
             split["child"]
         ),
         "This can't be undone: every write that the shard has accepted is lost.".to_owned(),

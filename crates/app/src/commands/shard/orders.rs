@@ -4,6 +4,7 @@
 use std::io::Write;
 
 use quorate_api::limits::SHARDS_MAX;
+use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::slot::slot;
 use quorate_client::http::Server;
@@ -12,9 +13,11 @@ use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
-use super::changes::{CHANGES, Watch, plain};
+use super::changes::{CHANGES, Watch, owner_of, plain, shards_of};
+use super::namespaces::Request;
 use super::{consequences, items};
 use crate::commands::member::MEMBERS;
+use crate::commands::prefixes::PrefixArgs;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
@@ -34,25 +37,55 @@ const CANCELLED: &str = "the split was cancelled, either by an operator or becau
 enum Order {
     Grow { shards: u64, force: bool },
     Split(Slots),
+    Namespace { prefixes: Vec<Prefix>, shards: u64, force: bool },
     Balance { dry_run: bool },
     Cancel,
     Adopt,
 }
 
+impl Order {
+    /// Returns the order as a request that may create or spread a namespace.
+    fn request(&self) -> Option<Request<'_>> {
+        match self {
+            Self::Grow { shards, force } => Some(Request::grow(&[], *shards, *force)),
+            Self::Namespace { prefixes, shards, force } => {
+                Some(Request::grow(prefixes, *shards, *force))
+            }
+            // The count matters only if the default namespace is whole, and so has one shard.
+            Self::Split(slots) if !slots.is_all() => {
+                let body = json!({ "slots": slots.to_string() });
+                Some(Request { prefixes: &[], shards: 2, operation: "split", body })
+            }
+            Self::Split(_) | Self::Balance { .. } | Self::Cancel | Self::Adopt => None,
+        }
+    }
+}
+
 fn order(layers: &Layers) -> Result<Order, Failure> {
+    let prefixes = PrefixArgs::of(layers).prefixes()?;
+    let force = layers.is_on("force")?;
     Ok(match layers.table.name {
         "shard grow" => {
             let number = |text: &str| settings::number(text, 1..=SHARDS_MAX as u64);
             let shards = layers.require("number", number, "specify the target number of shards")?;
-            Order::Grow { shards, force: layers.is_on("force")? }
+            if prefixes.is_empty() {
+                Order::Grow { shards, force }
+            } else {
+                Order::Namespace { prefixes, shards, force }
+            }
         }
         "shard split" => match (layers.parse("slots", str::parse)?, layers.get("key")) {
-            (Some(slots), None) => Order::Split(slots),
-            (None, Some(key)) => {
+            (None, None) if !prefixes.is_empty() => Order::Namespace { prefixes, shards: 1, force },
+            (Some(slots), None) if prefixes.is_empty() => Order::Split(slots),
+            (None, Some(key)) if prefixes.is_empty() => {
                 let own = slot(key.text.as_bytes());
                 Order::Split(Slots::all().filter(|slot| slot == own))
             }
-            _ => return Err(Failure::usage("specify exactly one of --slots and --key")),
+            _ => {
+                return Err(Failure::usage(
+                    "specify --prefix or --database, or else exactly one of --slots and --key",
+                ));
+            }
         },
         "shard balance" => Order::Balance { dry_run: layers.is_on("dry-run")? },
         "shard cancel" => Order::Cancel,
@@ -82,10 +115,18 @@ pub(crate) fn run(
         let before = server.ask(&env, CHANGES, &Value::Null).await.map_err(Failure::unanswered)?;
         let mut watch = Watch { env: &env, server: &server, others: addrs.clone() };
         watch.view(MEMBERS).await;
-        // The dry run of a balance has its own output, which lists the moves.
-        if confirmation.shows_consequences() && order != (Order::Balance { dry_run: true }) {
-            let consequences =
-                preview(&mut watch, &before, &order).await.map_err(with_force_flag)?;
+        let mut reviewed = None;
+        if let Some(request) = order.request() {
+            reviewed = request.review(&watch, &before, &layers).await.map_err(with_force_flag)?;
+        }
+        if !confirmation.shows_consequences() {
+            reviewed.iter().flatten().for_each(|line| progress::say(&plain(line)));
+        } else if order != (Order::Balance { dry_run: true }) {
+            // The dry run of a balance has its own output, which lists the moves.
+            let consequences = match reviewed {
+                Some(lines) => lines,
+                None => preview(&mut watch, &before, &order).await.map_err(with_force_flag)?,
+            };
             if confirmation == Confirmation::DryRun {
                 return show_dry_run(&consequences, output, out);
             }
@@ -100,6 +141,10 @@ pub(crate) fn run(
                 let warning =
                     (!warnings.is_empty()).then(|| ("warning", warnings.join(" ").into()));
                 output::with(grow(watch, &before, (shards, force), waits).await?, warning)
+            }
+            Order::Namespace { prefixes, shards, force } => {
+                let request = Request::grow(&prefixes, shards, force);
+                request.execute(watch, waits).await.map_err(with_force_flag)?
             }
             Order::Split(slots) => split(watch, &slots.to_string(), waits).await?,
             Order::Balance { dry_run } => balance(watch, dry_run, waits).await?,
@@ -123,7 +168,7 @@ async fn preview(
         Order::Split(slots) => consequences::of_split(watch, before, slots).await,
         Order::Balance { .. } => consequences::of_balance(watch).await,
         Order::Adopt => consequences::of_adoption(before),
-        Order::Cancel => Ok(Vec::new()),
+        Order::Cancel | Order::Namespace { .. } => Ok(Vec::new()),
     }
 }
 
@@ -148,11 +193,11 @@ fn count(changes: &Value) -> u64 {
     items(&changes["slots"]).count() as u64
 }
 
-fn has(shards: u64) -> String {
+fn has(owner: &str, shards: u64) -> String {
     match shards {
-        0 => "the cluster has no shards".to_owned(),
-        1 => "the cluster has 1 shard".to_owned(),
-        _ => format!("the cluster has {shards} shards"),
+        0 => format!("{owner} has no shards"),
+        1 => format!("{owner} has 1 shard"),
+        _ => format!("{owner} has {shards} shards"),
     }
 }
 
@@ -164,21 +209,29 @@ async fn grow(
 ) -> Result<Value, Failure> {
     let body = json!({ "shards": shards, "force": force });
     watch.order("POST /v1/cluster/shards/grow", &body).await.map_err(with_force_flag)?;
-    let mut now = count(before);
+    let owner =
+        if before["namespaces"].is_null() { "the cluster" } else { "the default namespace" };
+    let own = |changes: &Value| shards_of(changes, &[]).len() as u64;
+    let mut now = own(before);
     if waits {
         let is_over = |it: &Value| {
-            let is_given_up = it["wanted_shards"].as_u64() < Some(shards);
-            it["progress"].is_null() && (count(it) >= shards || is_given_up)
+            let total = shards + count(it).saturating_sub(own(it));
+            let is_given_up = it["wanted_shards"].as_u64() < Some(total);
+            it["progress"].is_null() && (own(it) >= shards || is_given_up)
         };
-        now = count(&watch.until(is_over).await?);
+        now = own(&watch.until(is_over).await?);
         if now < shards {
             return Err(Failure::Other(format!(
                 "an operator cancelled the operation or requested fewer shards; {}",
-                has(now)
+                has(owner, now)
             )));
         }
     }
-    let done = if now < shards { format!("{}, and grows to {shards}", has(now)) } else { has(now) };
+    let done = if now < shards {
+        format!("{}, and grows to {shards}", has(owner, now))
+    } else {
+        has(owner, now)
+    };
     Ok(json!({ "done": done, "shards": now }))
 }
 
@@ -192,8 +245,7 @@ async fn split(mut watch: Watch<'_>, slots: &str, waits: bool) -> Result<Value, 
         at("/split/slots") != Some(slots) && at("/progress/step") != Some("cleaning")
     };
     let changes = &watch.until(is_over).await?;
-    let found = (1_u64..).zip(items(&changes["slots"])).find(|(_, own)| *own == slots);
-    let (shard, _) = found.ok_or_else(|| Failure::other(CANCELLED))?;
+    let shard = owner_of(changes, slots).ok_or_else(|| Failure::other(CANCELLED))?;
     Ok(json!({ "done": format!("shard {shard} has the slots {slots}"), "shard": shard }))
 }
 
@@ -238,7 +290,7 @@ fn unmade(planned: &Value, listed: &Value) -> usize {
 async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
     watch.order(line, &Value::Null).await?;
     let changes = &watch.until(|_| true).await?;
-    let mut done = vec![format!("it is stopped, and {}", has(count(changes)))];
+    let mut done = vec![format!("it is stopped, and {}", has("the cluster", count(changes)))];
     if let Some(child) = changes.pointer("/split/child") {
         done.push(format!("shard {child} already owns its slots, so that split continues"));
     }
@@ -278,6 +330,10 @@ mod tests {
         assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));
         assert_eq!(ordered("split --key bull:{foo}:wait"), split("12182"));
         assert_eq!(ordered("adopt --yes"), Some(Order::Adopt));
+        let prefixes = vec![Prefix::new(3, "").unwrap()];
+        let namespace = Order::Namespace { prefixes, shards: 1, force: false };
+        assert_eq!(ordered("split --database 3"), Some(namespace));
+        assert_eq!(ordered("split --slots 1 --prefix a"), None);
         for wrong in ["grow 0", "grow 129", "split", "split --slots 1 --key a"] {
             assert_eq!(ordered(wrong), None, "{wrong}");
         }

@@ -36,7 +36,9 @@ pub(super) fn lines(reports: &[&Report]) -> Vec<String> {
          memory and {disk} of disk, counting one replica of each shard:"
     );
     let mut lines = vec![String::new(), sums, String::new()];
-    lines.extend(table::lines(&HEADINGS, &Vec::from_iter(shards.iter().map(|it| row(it)))));
+    let mut headings = HEADINGS.to_vec();
+    headings.extend(shards.iter().any(|it| it.namespace_label.is_some()).then_some("NAMESPACE"));
+    lines.extend(table::lines(&headings, &Vec::from_iter(shards.iter().map(|it| row(it)))));
     for trouble in reports.iter().flat_map(|report| report.shard_troubles()) {
         if !lines.contains(&trouble) {
             lines.push(trouble);
@@ -82,6 +84,7 @@ fn row(shard: &Shard) -> Vec<String> {
         size::rounded(shard.own.memory.0),
         size::rounded(shard.disk_bytes),
         if late.is_empty() { "-".to_owned() } else { late },
+        shard.namespace_label.clone().unwrap_or_default(),
     ]
 }
 
@@ -107,13 +110,15 @@ pub(crate) fn add_json(view: &mut Value, reports: &[&Report]) {
             let behind = behind(shard, it);
             json!({"id": it.id, "voter": it.voter, "alive": it.alive, "behind": behind})
         };
-        json!({
+        let label = shard.namespace_label.as_ref().map(|label| ("namespace_label", json!(label)));
+        let fields = json!({
             "shard": shard.shard.0, "slots": shard.slots, "seen_by": shard.own.id,
             "leader": shard.leader().map(|leader| &leader.id),
             "term": shard.own.term, "entry": shard.own.commit, "keys": shard.keys,
             "memory_bytes": shard.own.memory.0, "disk_bytes": shard.disk_bytes,
             "members": Vec::from_iter(shard.own.members.iter().map(member)),
-        })
+        });
+        crate::output::with(fields, label)
     };
     let shards = Vec::from_iter(Shard::among(reports).into_iter().map(describe));
     let (Some(view), Some(best)) = (view.as_object_mut(), best(reports)) else { return };

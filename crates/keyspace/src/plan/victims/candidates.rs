@@ -2,9 +2,10 @@
 //!
 //! No engine can find the n-th record of an index quickly. Seeking to a random position would be
 //! biased, because expiry times are clustered and hash tags concentrate keys in single slots. The
-//! module therefore uses one of two methods:
+//! module therefore uses the cheapest of three methods:
 //!
 //! - Scan an entire index, and select one record out of every n.
+//! - Scan only the key ranges of the cache list in the same way, if they have few of the keys.
 //! - Select the same fraction of the hash range in every slot. This requires one seek per slot, so
 //!   the cost does not depend on the number of keys.
 
@@ -20,6 +21,10 @@ use crate::store::chance::Chance;
 
 /// One seek costs about as much as scanning this many records.
 const SEARCH_RECORDS: u64 = 16;
+/// Scanning a record with a value costs about as much as scanning this many index records.
+const VALUE_RECORDS: u64 = 2;
+/// The search for the earliest deadlines may always skip this many keys outside the cache list.
+const SKIPS_MIN: u64 = 4096;
 /// The most consecutive keys taken from a slot. Neighbours are sampled together, so if a long run
 /// were drawn several times, even its warmest keys would be evicted.
 const RUN_KEYS_MAX: u64 = 16;
@@ -58,42 +63,68 @@ impl<'a, 'r> Candidates<'a, 'r> {
         self.keys.into_sorted_vec().into_iter().map(|(_, db, key)| (db, key)).collect()
     }
 
-    /// Draws this share of all keys.
+    /// Draws this share of all cache keys.
     pub(super) fn draw_any(&mut self, share: Share) -> Result<(), EngineError> {
-        for (db, row) in self.on.databases.rows().filter(|(_, row)| row.keys > 0) {
+        let databases = self.on.databases;
+        for (db, row) in databases.rows() {
+            let cached = databases.cache_tally(db).keys;
+            if cached == 0 {
+                continue;
+            }
+            let stored = databases.whole(db).keys;
             let searches = u64::from(SLOTS).max(row.keys.saturating_mul(share.count) / share.of);
-            if row.keys > searches * SEARCH_RECORDS {
+            // Foreign keys may lie in the ranges, too.
+            let in_ranges = cached + databases.foreign_tally(db).keys;
+            if in_ranges * VALUE_RECORDS < stored.min(searches * SEARCH_RECORDS) {
+                self.draw_by_ranges(db, share)?;
+            } else if stored > searches * SEARCH_RECORDS {
                 self.draw_by_slots(db, share)?;
             } else {
                 let all = space::slot_prefix(row.physical);
-                self.pass(&all, share, |index| Ok(Some((db, space::parts_of_slot(index)?.1))))?;
+                self.pass(&all, &all.end(), share, |index| {
+                    Ok(Some((db, space::parts_of_slot(index)?.1)))
+                })?;
             }
         }
         Ok(())
     }
 
-    /// Draws this share of the keys with a time to live. If it is cheaper, it draws the same share
-    /// of all `keys` instead, so the caller must filter out those without a time to live.
-    pub(super) fn draw_volatile(&mut self, share: Share, keys: u64) -> Result<(), EngineError> {
-        let searches = u64::from(SLOTS) + keys.saturating_mul(share.count) / share.of;
-        if share.of > searches.saturating_mul(SEARCH_RECORDS) {
-            return self.draw_any(share);
+    fn draw_by_ranges(&mut self, db: u8, share: Share) -> Result<(), EngineError> {
+        let databases = self.on.databases;
+        for range in databases.caches.ranges(db).iter().filter(|range| range.value.is_some()) {
+            let (from, to) = space::meta_range(databases.row(db).physical, range.start, range.end);
+            self.pass(&from, &to, share, |meta| Ok(Some((db, space::user_key_of_meta(meta)?))))?;
         }
-        let on = self.on;
-        self.pass(&KeyBuf::new(space::EXPIRY), share, |index| of_expiry(on, index))
+        Ok(())
     }
 
-    /// Scans `index` and draws this share of its records: a random one from each equal stretch.
+    /// Draws this share of the cache keys with a time to live. If it is cheaper, it draws the same
+    /// share of all cache keys instead, so the caller must filter out those without a time to live.
+    pub(super) fn draw_volatile(&mut self, share: Share) -> Result<(), EngineError> {
+        let on = self.on;
+        let keys: u64 = on.databases.rows().map(|(db, _)| on.databases.cache_tally(db).keys).sum();
+        let expiring: u64 = on.databases.rows().map(|(_, row)| row.expiring).sum();
+        let scan = (keys * VALUE_RECORDS).min(u64::from(SLOTS) * SEARCH_RECORDS);
+        let searches = keys.saturating_mul(share.count) / share.of;
+        if expiring > scan + searches * SEARCH_RECORDS {
+            return self.draw_any(share);
+        }
+        let all = KeyBuf::new(space::EXPIRY);
+        self.pass(&all, &all.end(), share, |index| of_expiry(on, index))
+    }
+
+    /// Scans a range and draws this share of its records: a random one from each equal stretch.
     fn pass(
         &mut self,
-        index: &KeyBuf,
+        from: &KeyBuf,
+        to: &[u8],
         Share { count, of }: Share,
         key_of: impl Fn(&[u8]) -> Result<Option<(u8, &[u8])>, EngineError>,
     ) -> Result<(), EngineError> {
         // On a number line, each record covers `count` points, and one point in every `of` is
         // drawn.
         let (mut passed, mut stretch_end, mut drawn) = (0, of, self.chance.below(of));
-        visit(self.on, index.as_slice(), &index.end(), |record| {
+        visit(self.on, from.as_slice(), to, |record| {
             passed += count;
             if drawn < passed {
                 key_of(record)?.into_iter().for_each(|(db, key)| self.add(db, key));
@@ -137,7 +168,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
 
     fn add(&mut self, db: u8, key: &[u8]) {
         let number = self.chance.below(u64::MAX);
-        if number < self.bound && !self.on.databases.is_foreign(db, key) {
+        if number < self.bound && self.on.databases.is_cached(db, key) {
             self.keys.push((number, db, key.to_vec()));
             self.bytes += key.len();
         }
@@ -150,15 +181,20 @@ impl<'a, 'r> Candidates<'a, 'r> {
     }
 }
 
-/// The `count` keys that expire next.
+/// The `count` cache keys that expire next, or fewer if many other keys expire before them.
 pub(super) fn next_to_expire(on: &Reading<'_>, count: u64) -> Result<Drawn, EngineError> {
     let (index, mut keys, mut bytes) = (KeyBuf::new(space::EXPIRY), Drawn::new(), 0);
+    let mut skips_left = SKIPS_MIN.max(count * SEARCH_RECORDS);
     visit(on, index.as_slice(), &index.end(), |record| {
-        if let Some((db, key)) = of_expiry(on, record)? {
-            keys.push((db, key.to_vec()));
-            bytes += key.len();
+        match of_expiry(on, record)? {
+            Some((db, key)) if on.databases.is_cached(db, key) => {
+                keys.push((db, key.to_vec()));
+                bytes += key.len();
+            }
+            Some(_) => skips_left -= 1,
+            None => {}
         }
-        let goes_on = (keys.len() as u64) < count && bytes <= NAMES_BYTES_MAX;
+        let goes_on = (keys.len() as u64) < count && bytes <= NAMES_BYTES_MAX && skips_left > 0;
         Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     Ok(keys)

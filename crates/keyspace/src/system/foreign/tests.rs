@@ -4,13 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::backup::Export;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::prefix::Prefix;
+use quorate_api::shards::Slots;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory as _};
 
 use super::*;
 use crate::keyspace::Keyspace;
-use crate::layout::slot::slot;
+use crate::layout::slot::{SLOTS, slot};
 use crate::snapshot::{Census, Restore};
 use crate::testing::{Dice, Play, audit, engine, hex, records, show, words};
 
@@ -18,8 +21,23 @@ fn range(first: u16, last: u16) -> Slots {
     Slots::all().filter(|slot| (first..=last).contains(&slot))
 }
 
+fn of_slots(slots: &Slots, has_databases: bool) -> KeySet {
+    KeySet { slots: slots.clone(), has_databases, ..KeySet::default() }
+}
+
+/// Returns the keys that stay in `parent`, and the keys of the new namespace `number`.
+fn split_off(parent: &KeySet, number: u16, prefixes: &[(u8, &str)]) -> [KeySet; 2] {
+    let prefixes = Vec::from_iter(prefixes.iter().map(|&(db, it)| Prefix::new(db, it).unwrap()));
+    let namespace = NamespaceId::new(number).unwrap();
+    let namespaces = Arc::new(parent.namespaces.with_namespace(namespace, &prefixes).unwrap());
+    [
+        KeySet { namespaces: Arc::clone(&namespaces), ..parent.clone() },
+        KeySet { namespaces, namespace, slots: Slots::all(), has_databases: false },
+    ]
+}
+
 fn keep(play: &mut Play, slots: &Slots, databases: bool, versioned: bool) {
-    play.entry(|keyspace| keyspace.keep_only(slots, databases, versioned).unwrap());
+    play.entry(|keyspace| keyspace.keep_only(&of_slots(slots, databases), versioned).unwrap());
 }
 
 fn housekeep_to_the_end(play: &mut Play) {
@@ -54,13 +72,43 @@ struct Model {
     dice: Dice,
     /// Own and foreign keys, with their deadlines.
     keys: BTreeMap<(u8, String), Option<u64>>,
-    slots: Slots,
-    databases: bool,
+    own: KeySet,
+    caches: BTreeSet<(u8, &'static str)>,
+    /// False if the run uses only the features of cluster format 4.
+    has_prefixes: bool,
 }
+
+const PREFIXES: [(u8, &str); 8] =
+    [(0, "k"), (0, "k1"), (0, "k12"), (0, "{tag}"), (3, ""), (3, "k"), (3, "k1"), (3, "{")];
 
 impl Model {
     fn owns(&self, db: u8, key: &str) -> bool {
-        if db == 0 { self.slots.contains(slot(key.as_bytes())) } else { self.databases }
+        self.own.contains(db, key.as_bytes())
+    }
+
+    fn is_cached(&self, db: u8, key: &[u8]) -> bool {
+        self.caches.is_empty()
+            || self.caches.iter().any(|(of, it)| *of == db && key.starts_with(it.as_bytes()))
+    }
+
+    fn toggle_cache(&mut self) {
+        let (db, prefix) = self.dice.pick(&PREFIXES);
+        let mut action = "REMOVE FORCE";
+        if !self.caches.remove(&(db, prefix)) {
+            self.caches.insert((db, prefix));
+            action = "ADD";
+        }
+        let prefix = if prefix.is_empty() { "\"\"" } else { prefix };
+        assert!(!self.run(0, &format!("CACHE.{action} {db} {prefix}")).is_error());
+    }
+
+    /// Like the router, swaps only databases that the group owns entirely.
+    fn swap(&mut self) {
+        let is_own = [0, 3].map(|db| key_set::coverage(&self.own, db)) == [Coverage::Full; 2];
+        if is_own && self.run(0, "SWAPDB 0 3") == Reply::Ok {
+            let keys = std::mem::take(&mut self.keys).into_iter();
+            self.keys = keys.map(|((db, key), deadline)| ((3 - db, key), deadline)).collect();
+        }
     }
 
     fn entry(&mut self, work: impl Fn(&mut Keyspace)) {
@@ -118,15 +166,21 @@ impl Model {
                     self.keys.clear();
                 }
                 1..100 => self.housekeep(),
+                100 => {
+                    self.run(3, "FLUSHDB");
+                    self.keys.retain(|(db, _), _| *db != 3);
+                }
+                101..104 => self.swap(),
+                104..107 if self.has_prefixes => self.toggle_cache(),
                 _ => self.write(),
             }
         }
         self.check();
     }
 
-    fn keep(&mut self, slots: &Slots, databases: bool) {
-        self.entry(|keyspace| keyspace.keep_only(slots, databases, true).unwrap());
-        (self.slots, self.databases) = (slots.clone(), databases);
+    fn keep(&mut self, keys: &KeySet) {
+        self.entry(|keyspace| keyspace.keep_only(keys, true).unwrap());
+        self.own = keys.clone();
         self.check();
     }
 
@@ -162,8 +216,14 @@ impl Model {
         let policy = self.dice.pick(&["allkeys-random", "volatile-random", "volatile-ttl"]);
         self.run(0, &format!("EVICTION.SET maxmemory-policy {policy}"));
         let victims = self.plays[1].keyspace.freeze().victims(1 << 30, 1 << 20, 7).unwrap().keys;
-        assert!(victims.is_subset(&all), "{policy}");
-        assert!(policy != "allkeys-random" || victims == all);
+        let cached = all.iter().filter(|(db, key)| self.is_cached(*db, key));
+        let cached = BTreeSet::from_iter(cached.cloned());
+        assert!(victims.is_subset(&cached), "{policy}");
+        assert!(policy != "allkeys-random" || victims == cached);
+        let keyspace = &self.plays[0].keyspace;
+        if !keyspace.store.system.databases.get().is_counting_caches() {
+            assert_eq!(keyspace.cache_share(), (cached.len() as u64, all.len() as u64));
+        }
         audit(&self.plays[0].keyspace);
 
         // The engine in memory goes on from the other one's snapshot.
@@ -176,21 +236,34 @@ impl Model {
         self.plays[0].keyspace.listen_to_all(true);
     }
 
-    /// The next split may begin before the foreign keys of this one are gone.
-    fn split(&mut self) {
-        let (before, had_databases) = (self.slots.clone(), self.databases);
+    /// Divides the own keys by random prefixes if possible, and otherwise by slots.
+    fn divide(&mut self, number: u16) -> [KeySet; 2] {
+        let own = &self.own;
+        let mut prefixes = Vec::from_iter((0..3).map(|_| self.dice.pick(&PREFIXES)));
+        prefixes.retain(|&(db, it)| key_set::has_all_slots(own, db) && self.owns(db, it));
+        if self.has_prefixes && !prefixes.is_empty() && self.dice.below(4) > 0 {
+            return split_off(own, number, &prefixes);
+        }
         let (middle, stripe) = (self.dice.below(SLOTS.into()), self.dice.pick(&[1000, 7000]));
         let is_given = |slot: u16| ((u64::from(slot) + middle) / stripe).is_multiple_of(2);
-        let parts = [before.filter(|slot| !is_given(slot)), before.filter(is_given)];
+        [
+            KeySet { slots: own.slots.filter(|slot| !is_given(slot)), ..own.clone() },
+            KeySet { slots: own.slots.filter(is_given), has_databases: false, ..own.clone() },
+        ]
+    }
+
+    /// The next split may begin before the foreign keys of this one are gone.
+    fn split(&mut self, number: u16) {
+        let (before, parts) = (self.own.clone(), self.divide(number));
         if self.dice.below(4) > 0 {
-            self.entry(|keyspace| keyspace.count_slots(&parts));
+            self.entry(|keyspace| keyspace.count_keys(&parts));
         }
         self.work(300);
-        self.keep(&parts[0], had_databases);
+        self.keep(&parts[0]);
         self.work(60);
         match self.dice.below(3) {
-            0 => self.keep(&parts[1], false),
-            1 => self.keep(&before, had_databases),
+            0 => self.keep(&parts[1]),
+            1 => self.keep(&before),
             _ => {}
         }
         self.entry(|keyspace| keyspace.remove_foreign().unwrap());
@@ -205,24 +278,26 @@ fn compare_with_model(seed: u64) {
     disk.seal(b"").unwrap();
     let keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
     let plays = [Play::default(), Play { keyspace, ..Play::default() }];
-    let (dice, keys, slots) = (Dice(seed), BTreeMap::new(), Slots::all());
-    let mut model = Model { plays, dice, keys, slots, databases: true };
-    model.entry(|keyspace| keyspace.system_put(crate::CLUSTER_FORMAT, vec![4].into()).unwrap());
+    let (dice, keys, caches) = (Dice(seed), BTreeMap::new(), BTreeSet::new());
+    let has_prefixes = !seed.is_multiple_of(3);
+    let mut model = Model { plays, dice, keys, own: KeySet::all(), caches, has_prefixes };
+    model.entry(|keyspace| keyspace.system_put(crate::CLUSTER_FORMAT, vec![5].into()).unwrap());
     model.run(0, &format!("{} KEA", command::spec(quorate_api::CommandId::KeyEvents).name));
     (0..300).for_each(|_| model.write());
-    (0..3).for_each(|_| model.split());
+    (2..5).for_each(|number| model.split(number));
     model.plays.iter_mut().for_each(housekeep_to_the_end);
     model.check();
     let own = model.keys.keys().filter(|(db, key)| model.owns(*db, key)).count();
     assert_eq!(records(model.plays[1].keyspace.engine(), &[space::META]).len(), own);
-    assert_eq!(model.plays[1].keyspace.store.system.databases.get().encode().len(), 452);
+    let record = model.plays[1].keyspace.store.system.databases.get().encode();
+    assert!(record.len() == 452 || (!model.caches.is_empty() && record[452] == 0x20));
 }
 
 #[test]
 fn random_splits_show_what_a_model_shows_and_leave_no_foreign_record() {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let first: u64 = given.unwrap_or(1);
-    let seeds = if std::env::var("QUORATE_TEST_ALL").is_ok() { 60 } else { 6 };
+    let seeds = if std::env::var("QUORATE_TEST_ALL").is_ok() { 120 } else { 12 };
     for seed in first..first + seeds {
         println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace random_splits");
         compare_with_model(seed);
@@ -234,10 +309,11 @@ fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps(
     let mut play = Play::in_format(4);
     fill(&mut play, "k", 3000, "v");
     let parts = [range(0, 3999), range(4000, 7999)];
-    play.entry(|keyspace| keyspace.count_slots(&parts));
+    let sets = [of_slots(&parts[0], true), of_slots(&parts[1], false)];
+    play.entry(|keyspace| keyspace.count_keys(&sets));
     assert!(play.keyspace.is_counting());
     housekeep_to_the_end(&mut play);
-    play.entry(|keyspace| keyspace.count_slots(&parts));
+    play.entry(|keyspace| keyspace.count_keys(&sets));
     assert!(!play.keyspace.is_counting());
     for slots in [&parts[0], &Slots::default(), &Slots::all(), &range(0, 7999), &parts[1]] {
         play.keyspace.take_spent();
@@ -251,6 +327,58 @@ fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps(
     assert!(play.keyspace.used_bytes() < held / 3);
     let round = play.entry(|keyspace| keyspace.housekeep(0, 100).unwrap());
     assert!((50..=100).contains(&round.cleared) && round.more, "{round:?}");
+}
+
+#[test]
+fn a_split_by_prefixes_and_its_adoption_read_only_the_keys_that_they_remove() {
+    let mut play = Play::in_format(5);
+    fill(&mut play, "a", 1000, "v");
+    fill(&mut play, "m", 10, "v");
+    play.say("SELECT 3");
+    fill(&mut play, "a", 1000, "v");
+    let [before, _] = split_off(&KeySet::all(), 2, &[(0, "z")]);
+    let parts = split_off(&before, 3, &[(0, "m"), (3, "")]);
+    play.entry(|keyspace| keyspace.count_keys(&parts));
+    housekeep_to_the_end(&mut play);
+    for keys in [&parts[1], &before, &parts[0]] {
+        play.keyspace.take_spent();
+        play.entry(|keyspace| keyspace.keep_only(keys, false).unwrap());
+        assert!(play.keyspace.take_spent().records < 30, "{keys:?}");
+        audit(&play.keyspace);
+    }
+    assert_eq!(play.say("SWAPDB 1 3"), "(Err) database 3 can't be swapped during a split");
+    play.entry(|keyspace| keyspace.remove_foreign().unwrap());
+    play.entry(|keyspace| keyspace.housekeep(0, 10).unwrap());
+    assert!(!play.keyspace.has_foreign() && play.keyspace.has_garbage());
+}
+
+#[test]
+fn reads_do_bounded_work_among_many_keys_of_another_namespace() {
+    let mut play = Play::in_format(5);
+    play.say("SELECT 3");
+    fill(&mut play, "hidden", 5000, "v");
+    play.say("SET own v");
+    let [_, own] = split_off(&KeySet::all(), 2, &[(3, "o")]);
+    play.entry(|keyspace| keyspace.keep_only(&own, false).unwrap());
+    let read = |line: &str| {
+        let (args, budget) = (OwnedArgs::new(words(line)), crate::Budget::of_a_turn());
+        let spec = command::lookup(args.as_args().at(0)).unwrap();
+        let read = play.keyspace.read(&budget, play.now_ms, 3, spec, args.as_args());
+        let Ok(crate::Read::Reply(reply)) = read else { panic!("{line} exceeds its budget") };
+        reply
+    };
+    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+    for _ in 0..5 {
+        assert_eq!(read("RANDOMKEY"), Reply::bulk(b"own"));
+        let Reply::Array(page) = read(&format!("SCAN {cursor}")) else { panic!() };
+        found.extend(names(&page[1]));
+        cursor = show(&page[0]).replace('"', "");
+    }
+    assert_eq!((cursor.as_str(), found), ("0", vec!["own".to_owned()]));
+    assert_eq!(read("SLOT.COUNT 0"), Reply::Int(0));
+    assert_eq!(read(&format!("SLOT.COUNT {}", slot(b"own"))), Reply::Int(1));
+    let half = play.keyspace.freeze().upper_half(own.namespace, &own.slots).unwrap();
+    assert!((1..1000).contains(&(half.unwrap().1 - u64::from(SLOTS))));
 }
 
 #[test]
@@ -307,7 +435,7 @@ fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
 fn the_record_has_its_documented_bytes() {
     let mut play = Play::in_format(4);
     play.say("MSET a 1 b 2");
-    play.entry(|keyspace| keyspace.count_slots(&[range(0, 0x1fff)]));
+    play.entry(|keyspace| keyspace.count_keys(&[of_slots(&range(0, 0x1fff), true)]));
     keep(&mut play, &range(0, 0x1fff), false, true);
     let foreign = format!("0000000400001fff0100{:016x}{}00", 1, "00".repeat(31 * 8));
     let counts = format!("00000001040000000400001fff{}", "00".repeat(16));
@@ -319,7 +447,11 @@ fn the_record_has_its_documented_bytes() {
 fn the_upper_half_has_about_half_of_the_bytes() {
     let mut play = Play::in_format(4);
     let upper = |play: &Play, slots: &Slots| {
-        play.keyspace.freeze().upper_half(slots).unwrap().map(|(half, _)| half)
+        play.keyspace
+            .freeze()
+            .upper_half(NamespaceId::DEFAULT, slots)
+            .unwrap()
+            .map(|(half, _)| half)
     };
     assert_eq!(upper(&play, &range(100, 199)), Some(range(150, 199)));
     assert_eq!(upper(&play, &range(7, 7)), None);

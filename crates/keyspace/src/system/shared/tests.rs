@@ -44,6 +44,7 @@ fn catch_up(root: &mut Play, shard: &mut Play) -> usize {
     assert_eq!(*shard.users(), users::load(shard.engine()).unwrap());
     assert_eq!(root.key_events(), shard.key_events());
     assert_eq!(root.eviction_settings(), shard.eviction_settings());
+    assert_eq!(root.caches(), shard.caches());
     audit(shard);
     rounds
 }
@@ -52,6 +53,18 @@ fn put_user(root: &mut Play, name: &str, rules: &str) {
     let changed = root.keyspace.users().record(name.as_bytes()).map_or(0, |known| known.changed);
     let words = ["ACL.PUT", name, &changed.to_string(), "0", rules];
     assert_eq!(root.apply(&words.map(|word| word.as_bytes().to_vec())), Reply::Ok);
+}
+
+#[test]
+fn a_shard_copies_the_cache_list_and_its_removal() {
+    let (mut root, mut shard) = (Play::in_format(5), Play::in_format(5));
+    shard.say("MSET cache:1 v job v");
+    for (change, cached) in [("CACHE.ADD 0 cache:", 1), ("CACHE.REMOVE FORCE 0 cache:", 2)] {
+        root.run(change);
+        assert_eq!(catch_up(&mut root, &mut shard), 1);
+        shard.entry(|keyspace| keyspace.housekeep(64, 64).unwrap());
+        assert_eq!(shard.keyspace.cache_share(), (cached, 2));
+    }
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Tests the encoding of backup files and the detection of corruption.
 
 use quorate_api::backup::archive::Point;
+use quorate_api::prefix::Prefix;
+use quorate_api::shards::{ShardMap, Split};
 
 use super::*;
 use crate::backup::Part;
@@ -113,8 +115,8 @@ fn other_versions_and_kinds_are_named() {
     let mut newer = packed(&[]);
     newer[8] = 3;
     assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
-    let unknown = Header::decode(FORMAT, vec![4, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
-    assert!(unknown.to_string().contains("kind 4"));
+    let unknown = Header::decode(FORMAT, vec![5, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
+    assert!(unknown.to_string().contains("kind 5"));
     let (_, entries) = Packer::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
     assert!(matches!(unpacked(&entries), Err(BackupError::Entries)));
     assert!(matches!(unpacked(b"PK\x03\x04 something else"), Err(BackupError::Foreign)));
@@ -132,7 +134,7 @@ fn with_shards() -> [Vec<u8>; 4] {
         part
     };
     let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
-    let map = quorate_api::shards::ShardMap::even(2);
+    let map = ShardMap::even(2);
     [
         Contents { header: header(), shards, versioned_keys: 6, map }.encode(),
         part(0),
@@ -181,4 +183,24 @@ fn a_part_that_is_missing_swapped_or_foreign_is_named() {
         let said = parts(&file).unwrap_err().to_string();
         assert!(said.contains(words), "{said}");
     }
+}
+
+#[test]
+fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
+    let map = ShardMap::even(1);
+    let plan = map.plan_namespace(&[Prefix::new(3, "p").unwrap()]).unwrap();
+    let map = map.after(&Split { number: 7, ..plan }).unwrap();
+    let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
+    let contents = Contents { header: header(), shards, versioned_keys: 6, map };
+    let start = contents.encode();
+    assert_eq!(start[20], 4);
+    assert_eq!(start[39..48], [1, 0, 0xff, 0x7f, 1, 0, 0xff, 0x7f, 30]);
+    assert_eq!(start[48..], contents.map.encode_namespaces());
+    for end in 20..start.len() {
+        assert!(Header::decode(FORMAT, start[20..end].to_vec()).is_err(), "cut to {end}");
+    }
+    let [_, root, first, second] = with_shards();
+    let file = [start, root, first, second].concat();
+    assert_eq!(Unpacker::new(file.as_slice()).unwrap().contents(), &contents);
+    assert_eq!(parts(&file).unwrap(), b"012");
 }

@@ -221,6 +221,9 @@ fn memory_full(
         (String::new(), or_else)
     } else if replica.keyspace().can_evict() {
         (", and eviction does not keep up".to_owned(), "; or reduce the write rate")
+    } else if !replica.keyspace().caches().is_empty() {
+        let or_else = "; only keys that match `quorate cache list` are evicted";
+        (format!(", and {} cannot free enough cache keys", policy.name()), or_else)
     } else {
         let or_else = if policy.is_volatile() { "; only keys with a TTL are evicted" } else { "" };
         (format!(", and {} finds no key to evict", policy.name()), or_else)

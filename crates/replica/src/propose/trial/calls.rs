@@ -279,6 +279,10 @@ impl Caller<'_, '_> {
         }
         match self.around.call(words, node) {
             Called::Answered(reply) => Ok(reply),
+            Called::Aborted(reply) => {
+                self.why = Some(Halted::Refused(reply));
+                Err(Halt::Killed)
+            }
             Called::Message(message) if !calls.publish(&message) => {
                 self.why = Some(Halted::Full);
                 Err(Halt::Killed)

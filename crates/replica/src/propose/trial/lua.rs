@@ -62,7 +62,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
             full: self.is_held_back().then_some(self.inputs.space.why),
             format: self.inputs.format,
             user: self.user.clone(),
-            scope: self.scope,
+            scope: self.scope.zip(self.inputs.catalog.namespaces().cloned()),
         }
     }
 
@@ -85,6 +85,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         around.heed(code.flags()?)?;
         let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
         let (node, time_us) = (self.inputs.node, around.time_us);
+        node.begin_script(db, spec, args);
         let judged = self.scope.is_none().then(|| node.begin_judging(db, spec, args)).flatten();
         let (calls, host) = (self.calls, (node, self.caller(around)));
         let library = |function: &_| calls.borrow().keyspace.code().library_of(function);

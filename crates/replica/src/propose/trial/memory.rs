@@ -2,7 +2,7 @@
 //! before the request, or the whole request is rejected.
 
 use quorate_api::command::Cost;
-use quorate_api::{ErrorCode, Reply, size};
+use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Sizes;
 
@@ -38,19 +38,7 @@ impl Run<'_, '_, '_, '_> {
     fn growth_max(&self, work: Work) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
-        let most = self.inputs.space.below_ceiling.saturating_add(own + self.evictable());
-        self.inputs.space.part.map_or(most, |part| most.min(self.growth + part))
-    }
-
-    /// The reply to a part that does not fit, although the store is not full.
-    fn too_large(&self) -> Reply {
-        let Some(part) = self.inputs.space.part else { return too_large() };
-        let text = format!(
-            "nothing was changed: this does not fit into the {} of 'maxmemory' that the other \
-             shards leave; do less at a time, or raise the limit",
-            size::rounded(part)
-        );
-        Reply::error(ErrorCode::Oom, text)
+        self.inputs.space.below_ceiling.saturating_add(own + self.evictable())
     }
 
     /// Returns the refusal if the part must not run. Otherwise sets the memory limit for its run.
@@ -77,7 +65,7 @@ impl Run<'_, '_, '_, '_> {
         let refusal = if self.is_full() && commands.iter().any(|one| one.spec.needs_free_space()) {
             Reply::error(ErrorCode::Oom, space.why)
         } else if extension > 0 && self.growth + extension > self.growth_max(work).min(memory_max) {
-            self.too_large()
+            too_large()
         } else {
             keyspace.limit_memory(memory_max);
             return Ok(None);
@@ -105,8 +93,7 @@ impl Run<'_, '_, '_, '_> {
     /// The present part has taken too much.
     pub(super) fn out_of_memory(&self) -> Break {
         let why = self.inputs.space.why;
-        let reply =
-            if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { self.too_large() };
+        let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
         self.does_not_fit(reply)
     }
 }

@@ -69,7 +69,6 @@ impl Default for Play {
             is_given_up: AtomicBool::new(false),
             space: FreeSpace {
                 evictable: 0,
-                part: None,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
                 memory: u64::MAX,

@@ -18,7 +18,7 @@ fn ask(world: &mut World, requests: &[(Scope, &str)]) -> Vec<Answer> {
     for (scope, line) in requests {
         let idempotency = Some(Idempotency { client: line.to_string().into(), sequence: 0 });
         let call = OwnedCall { idempotency, ..OwnedCall::new(line.split(' ')).unwrap() };
-        pipeline.act_in(*scope);
+        pipeline.set_scope((*scope).into());
         world.replica.submit(&pipeline, &call.as_call());
     }
     world.settle();
@@ -32,7 +32,8 @@ fn ask(world: &mut World, requests: &[(Scope, &str)]) -> Vec<Answer> {
 #[test]
 fn a_request_for_data_that_the_shard_does_not_own_is_not_applied_and_not_remembered() {
     let slots = ShardMap::even(2).slots(ShardId(2)).unwrap().clone();
-    let shards = Some(ShardRecord::Shard(Ownership { shard: ShardId(2), slots }));
+    let shards =
+        Some(ShardRecord::Shard(Ownership { shard: ShardId(2), slots, ..Ownership::default() }));
     let mut world = World::alone(Setup { shards, ..Setup::new(1) });
     world.pass_ms(1500);
     let script = "EVAL return(redis.call('INCR','a')) 1 a";

@@ -27,6 +27,11 @@ fn of_shard(root: &Status, shard: &ShardStatus) -> Lines {
     let ShardStatus { slots, known, lacks_copy, recent_commands, .. } = shard;
     let (mut lines, own) = (Lines::default(), shard.nearest());
     lines.put("slots", slots);
+    if let Some(label) = root.namespace_label(shard) {
+        lines.put("namespace", shard.namespace);
+        lines.put("namespace_label", label);
+        lines.put("whole", u8::from(shard.is_whole));
+    }
     if let Some(names) = root.layout.as_ref().and_then(|it| it.voters_of(shard.shard)) {
         lines.put("placement", names.join(","));
     }

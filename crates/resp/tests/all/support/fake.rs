@@ -11,6 +11,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
 use quorate_api::channels::{Inquiry, Told};
+use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::stub::Stub;
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -42,6 +43,8 @@ pub struct Fake {
     pub behind: Cell<u64>,
     /// Members beyond the first three.
     pub learners: Cell<u64>,
+    /// The leaders of two shards, or empty. With shards, the fake is node 2 instead of node 1.
+    pub shard_leaders: RefCell<Vec<u64>>,
     pub is_loading: Cell<bool>,
     pub channels: Rc<FakeChannels>,
     pub roster: Rc<Roster>,
@@ -138,6 +141,7 @@ impl Fake {
                 let all = args.iter_from(1).map(revision).chain([self.revision.get()]);
                 Reply::Array(all.map(|number| Reply::Int(number.cast_signed())).collect())
             }
+            CommandId::Scan => Reply::Simple("searched".into()),
             CommandId::Object => Reply::bulk(b"embstr"),
             CommandId::KeyEvents => {
                 self.channels.key_events.set(KeyEvents::parse(args.at(1)).unwrap());
@@ -460,9 +464,18 @@ impl FakeApi {
             alive: true,
             ..MemberStatus::default()
         };
+        let leaders = self.0.shard_leaders.borrow();
+        let mut shards = Vec::new();
+        for (&last_leader, (id, slots)) in leaders.iter().zip([(1, "0-8191"), (2, "8192-16383")]) {
+            let members = vec![member(last_leader)];
+            let known = Status { last_leader, members, ..Status::default() };
+            let shard = ShardStatus::of_member(ShardId(id), known);
+            shards.push(ShardStatus { slots: slots.parse().unwrap(), ..shard });
+        }
         Status {
             id: "node1".into(),
-            node: 1,
+            node: if shards.is_empty() { 1 } else { 2 },
+            shards,
             addr: "10.0.0.1:7000".into(),
             cluster: "c0ffee".into(),
             group: 1,

@@ -1,11 +1,16 @@
 //! Checks whether the nodes have enough memory and disk space for splits. All checks are pure
 //! functions of shard sizes and node limits.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use quorate_api::alarm::raising_memory;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_api::size;
+use quorate_node::shards::Layout;
 
+use super::target;
 use crate::machine::overview::{ClusterOverview, data_size};
 use crate::machine::placement::{Cluster, INSUFFICIENT_MEMORY, NOT_REPORTED, Shard};
 
@@ -48,6 +53,21 @@ impl Capacity {
         let mut overview = overview.clone();
         overview.root.eviction = <_>::default();
         Self::of(&overview)
+    }
+
+    /// Computes the nodes' capacity after eviction has reduced each group to its entry in `sizes`.
+    pub(super) fn with_sizes(overview: &ClusterOverview, sizes: &BTreeMap<ShardId, u64>) -> Self {
+        let reduced = |group, bytes: u64| sizes.get(&group).map_or(bytes, |kept| bytes.min(*kept));
+        let mut overview = overview.clone();
+        for load in Arc::make_mut(&mut overview.table).loads.values_mut() {
+            load.root_bytes = reduced(ShardId::ROOT, load.root_bytes);
+        }
+        let mut capacity = Self::without_eviction(&overview);
+        capacity.root.bytes = reduced(ShardId::ROOT, capacity.root.bytes);
+        for (id, shard) in &mut capacity.cluster.shards {
+            shard.bytes = reduced(*id, shard.bytes);
+        }
+        capacity
     }
 
     /// Returns the reason why the node `name` must not vote in a new shard. A node that is only
@@ -97,13 +117,23 @@ impl Capacity {
         })
     }
 
-    /// Simulates splits until the cluster has `shards` shards, and checks the capacity for each
-    /// split. Assumes that a split divides the data exactly in half.
-    pub(super) fn check_growth(&mut self, shards: u16) -> Result<(), String> {
+    /// Simulates the splits up to the target of `layout`, and checks the capacity for each split.
+    /// Assumes that a split by slots divides the data exactly in half, and that a new namespace
+    /// takes all data of its parent, which is the worst case for the splits that follow.
+    pub(super) fn check_growth(&mut self, layout: &Layout) -> Result<(), String> {
+        let Layout { map, wanted_prefixes, .. } = layout;
+        let mut own = target::shards_of(map, wanted_prefixes);
+        let origin = wanted_prefixes
+            .first()
+            .map(|prefix| map.namespaces().of_key(prefix.db(), prefix.bytes()).first_shard());
         let initial_count = u16::try_from(self.cluster.shards.len()).unwrap_or(u16::MAX);
-        for count in initial_count..shards {
-            let largest = self.cluster.shards.iter().max_by_key(|(_, shard)| shard.bytes);
-            let parent = largest.map_or(ShardId::ROOT, |(id, _)| *id);
+        for count in initial_count..layout.wanted_shards {
+            let candidates = self.cluster.shards.iter().filter(|(id, _)| own.contains(id));
+            let largest = candidates.max_by_key(|(_, shard)| shard.bytes).map(|(id, _)| *id);
+            let parent = match largest.or(origin) {
+                Some(shard) if count > 0 => shard,
+                _ => ShardId::ROOT,
+            };
             let voters = self.machines_for_child(parent).map_err(|why| {
                 if count == initial_count {
                     why
@@ -112,8 +142,12 @@ impl Capacity {
                 }
             })?;
             let bytes = if let Some(shard) = self.cluster.shards.get_mut(&parent) {
-                shard.bytes /= 2;
-                shard.bytes
+                if own.is_empty() {
+                    std::mem::take(&mut shard.bytes)
+                } else {
+                    shard.bytes /= 2;
+                    shard.bytes
+                }
             } else {
                 for host in self.cluster.hosts.values_mut() {
                     host.memory_bytes = host.memory_bytes.saturating_add(self.root.bytes);
@@ -123,6 +157,9 @@ impl Capacity {
             let child = Shard { bytes, voters, ..Shard::default() };
             let replaced = self.cluster.shards.insert(ShardId(count + 1), child);
             assert!(replaced.is_none(), "shard IDs must be consecutive");
+            if count > 0 || wanted_prefixes.is_empty() {
+                own.push(ShardId(count + 1));
+            }
         }
         Ok(())
     }
@@ -130,6 +167,9 @@ impl Capacity {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::prefix::Prefix;
+    use quorate_api::shards::ShardMap;
+
     use super::*;
     use crate::machine::placement::Host;
 
@@ -147,22 +187,35 @@ mod tests {
         Capacity { cluster, has_placement: true, ..Capacity::default() }
     }
 
+    fn goal(wanted_shards: u16) -> Layout {
+        Layout { map: ShardMap::even(1).into(), wanted_shards, ..Layout::default() }
+    }
+
+    #[test]
+    fn a_split_by_prefix_is_not_assumed_to_halve_its_parent() {
+        let wanted_prefixes = vec![Prefix::new(3, "").unwrap()];
+        let mut forecast = capacity(3, 4 * GIB);
+        assert_eq!(forecast.check_growth(&Layout { wanted_prefixes, ..goal(3) }), Ok(()));
+        let sizes = forecast.cluster.shards.values().map(|shard| shard.bytes / GIB);
+        assert_eq!(Vec::from_iter(sizes), [0, 2, 2]);
+    }
+
     #[test]
     fn a_growth_is_refused_beforehand_if_any_of_its_splits_would_be() {
-        assert_eq!(capacity(3, 5 * GIB).check_growth(64), Ok(()));
-        let why = capacity(3, GIB).check_growth(65).unwrap_err();
+        assert_eq!(capacity(3, 5 * GIB).check_growth(&goal(64)), Ok(()));
+        let why = capacity(3, GIB).check_growth(&goal(65)).unwrap_err();
         assert!(why.starts_with("only 64 shards") && why.contains("shards per node"), "{why}");
-        assert_eq!(capacity(6, GIB).check_growth(128), Ok(()));
+        assert_eq!(capacity(6, GIB).check_growth(&goal(128)), Ok(()));
     }
 
     #[test]
     fn a_shard_with_more_than_half_of_the_memory_needs_as_many_new_machines_as_it_has() {
-        let why = capacity(5, 6 * GIB).check_growth(2).unwrap_err();
+        let why = capacity(5, 6 * GIB).check_growth(&goal(2)).unwrap_err();
         assert!(why.contains("n1 has too little memory") && why.ends_with("add nodes"), "{why}");
         assert_eq!(
             capacity(6, 6 * GIB).machines_for_child(ShardId::FIRST).unwrap(),
             ["n4", "n5", "n6"]
         );
-        assert_eq!(capacity(6, 6 * GIB).check_growth(16), Ok(()));
+        assert_eq!(capacity(6, 6 * GIB).check_growth(&goal(16)), Ok(()));
     }
 }

@@ -1,8 +1,8 @@
 //! Estimates how much data a split of each shard would divide, by sampling the shard's keys.
 //!
 //! A shard's reported size is unsuitable: the disk engine's files shrink only long after a split,
-//! and databases 1 to 15 are never divided. With reported sizes, the planner would split the same
-//! shard repeatedly, which cannot be undone.
+//! and the default namespace is divided only in database 0. With reported sizes, the planner would
+//! split the same shard repeatedly, which cannot be undone.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option
     let mut unsampled = Vec::new();
     let mut failure = None;
     let status = |shard| overview.table.shards.get(&shard).map(|row| &row.status);
-    for (shard, slots) in overview.layout.map.iter().filter(|(_, slots)| slots.count() > 1) {
+    for (shard, slots) in super::target::divisible(&overview.layout) {
         match machine.0.samples.borrow().get(&(shard, slots.count())) {
             Some(&Ok(bytes)) if bytes < SMALL_BYTES => {}
             Some(&Ok(bytes)) => {

@@ -196,7 +196,7 @@ fn the_most_shards_fit_on_six_machines_and_no_split_makes_one_more() {
         let parent = ShardId(1);
         let child = ShardId(count + 1);
         let slots = Slots::all().filter(|it| it == 0);
-        let split = Split { number: 1, parent, child, slots, machines: Vec::new() };
+        let split = Split { number: 1, parent, child, slots, ..Split::default() };
         assert_eq!(ShardMap::even(count).after(&split).is_some(), count < 128);
     }
 }

@@ -26,6 +26,7 @@ const LIST_LOG: u8 = 4;
 const KEY_EVENTS: u8 = 5;
 const MEDIAN: u8 = 9;
 const PART: u8 = 6;
+const KEPT_BYTES: u8 = 10;
 
 const PIECE: u8 = 1;
 const END: u8 = 2;
@@ -52,17 +53,22 @@ impl ShardRequest {
                 tagged(LIST_LOG, &[before, limit])
             }
             Self::Admin(ref request) => [&[ADMIN][..], &encode_request(request)].concat(),
+            Self::KeptBytes => vec![KEPT_BYTES],
             Self::Median(ref slots) => {
                 let mut out = vec![MEDIAN];
                 put_bytes(&mut out, slots.to_string().as_bytes());
                 out
             }
-            Self::Part(PartRequest { export, consistency, slots, is_remote: _ }) => {
+            Self::Part(PartRequest { export, consistency, slots, version, is_remote: _ }) => {
                 let target = export.and_then(|export| {
                     Target::ALL.iter().position(|target| *target == export.target)
                 });
                 let mut out = tagged(PART, &[slots as u64, target.map_or(0, |at| at as u64 + 1)]);
                 put_consistency(&mut out, consistency);
+                // The version is always 0 below cluster format 5, whose nodes expect no such field.
+                if version != 0 {
+                    put_varint(&mut out, version.into());
+                }
                 out
             }
             Self::KeyEvents(Start { after, since, is_exact }) => {
@@ -88,11 +94,16 @@ impl ShardRequest {
                 before: reader.varint()?,
                 limit: reader.varint()?,
             }),
+            KEPT_BYTES => Self::KeptBytes,
             MEDIAN => Self::Median(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
             PART => Self::Part(PartRequest {
                 slots: read_size(reader)?,
                 export: read_export(reader)?,
                 consistency: read_consistency(reader)?,
+                version: match reader.left() {
+                    0 => 0,
+                    _ => u32::try_from(reader.varint()?).map_err(|_| DecodeError::Range)?,
+                },
                 is_remote: true,
             }),
             KEY_EVENTS => Self::KeyEvents(Start {
@@ -146,6 +157,16 @@ pub(super) fn encode_median((slot, bytes): (u16, u64)) -> Bytes {
 pub(in crate::machine) fn decode_median(bytes: Bytes) -> Result<(u16, u64), Error> {
     let reader = &mut Reader::new(bytes);
     Ok((read_size(reader).map_err(unreadable)?, reader.varint().map_err(unreadable)?))
+}
+
+pub(super) fn encode_size(bytes: u64) -> Bytes {
+    let mut out = Vec::new();
+    put_varint(&mut out, bytes);
+    out.into()
+}
+
+pub(in crate::machine) fn decode_size(bytes: Bytes) -> Result<u64, Error> {
+    Reader::new(bytes).varint().map_err(unreadable)
 }
 
 pub(super) fn encode_reply(reply: AdminReply) -> Bytes {
@@ -228,16 +249,19 @@ mod tests {
         assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
         let log = AdminRequest::ListLog { before: 5, limit: 3 };
         let admin = [wait, log, AdminRequest::KillScript, AdminRequest::ClusterStatus];
-        let others = [events(None), ShardRequest::Median("1-5,9".parse().unwrap())];
+        let others =
+            [events(None), ShardRequest::KeptBytes, ShardRequest::Median("1-5,9".parse().unwrap())];
         for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }
         let export = Some(Export { target: Target::Valkey, is_functions_only: false });
         let consistency = quorate_api::Consistency::Linearizable;
-        let part =
-            ShardRequest::Part(PartRequest { export, consistency, slots: 9, is_remote: true });
-        assert_eq!(part.encode(at(0)), [6, 9, 4, 1]);
-        assert_eq!(ShardRequest::decode(part.encode(at(0)).into(), at(0)), Ok(part));
+        for (version, bytes) in [(0, &[6_u8, 9, 4, 1][..]), (7, &[6, 9, 4, 1, 7][..])] {
+            let part = PartRequest { export, consistency, slots: 9, version, is_remote: true };
+            let part = ShardRequest::Part(part);
+            assert_eq!(part.encode(at(0)), bytes);
+            assert_eq!(ShardRequest::decode(part.encode(at(0)).into(), at(0)), Ok(part));
+        }
         let bytes = Bytes::from(events(Some(at(10))).encode(at(13)));
         assert_eq!(ShardRequest::decode(bytes.clone(), at(100)), Ok(events(Some(at(97)))));
         assert_eq!(ShardRequest::decode(bytes, at(1)), Ok(events(Some(at(0)))));

@@ -6,8 +6,8 @@ use quorate_api::acl::AclVersion;
 use quorate_api::audit::{Actor, Audit, Sender};
 use quorate_api::command::by_id;
 use quorate_api::limits::{ARGS_MAX, DATABASES};
-use quorate_api::scope::Scope;
-use quorate_api::slot::SLOTS;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::scope::{FullScope, Scope};
 use quorate_api::{
     Args, Consistency, Idempotency, OwnedArgs, OwnedCall, Span, Spec, Transaction, Watch,
 };
@@ -272,28 +272,29 @@ fn read_idempotency(reader: &mut Reader) -> Result<Idempotency, DecodeError> {
     Ok(Idempotency { client: read_copy(reader)?, sequence: reader.varint()? })
 }
 
-/// Encodes a request's type tag, followed by its scope as two numbers. Numbers beyond the last slot
-/// represent the scopes that are not slot ranges.
-fn put_scope(out: &mut Vec<u8>, tag: u8, scope: Scope) {
+/// Encodes a request's type tag, followed by its scope.
+fn put_scope(out: &mut Vec<u8>, tag: u8, scope: FullScope) {
     out.push(tag);
-    let numbers = match scope {
-        Scope::Slots { first, last } => [first, last],
-        Scope::Shard { slots } => [SLOTS + 2, slots],
-        Scope::Databases => [SLOTS; 2],
-        Scope::Root => [SLOTS + 1; 2],
-    };
-    numbers.into_iter().for_each(|number| put_varint(out, number.into()));
+    for number in scope.numbers() {
+        put_varint(out, number.into());
+    }
+    if scope.is_qualified() {
+        out.push(scope.namespace.number());
+        put_varint(out, scope.version.into());
+    }
 }
 
 /// Decodes a request's scope. Rejects `Scope::Root`, because requests for the root group are never
 /// sent to a shard.
-fn read_scope(reader: &mut Reader) -> Result<Scope, DecodeError> {
-    match (read_size(reader)?, read_size(reader)?) {
-        (SLOTS, SLOTS) => Ok(Scope::Databases),
-        (first, slots) if first == SLOTS + 2 => Ok(Scope::Shard { slots }),
-        (first, last) if first <= last && last < SLOTS => Ok(Scope::Slots { first, last }),
-        _ => Err(DecodeError::Range),
+fn read_scope(reader: &mut Reader) -> Result<FullScope, DecodeError> {
+    let first: u16 = read_size(reader)?;
+    let full = FullScope::from_numbers(first, read_size(reader)?);
+    let mut full = full.filter(|full| full.scope != Scope::Root).ok_or(DecodeError::Range)?;
+    if first & FullScope::QUALIFIED != 0 {
+        full.namespace = NamespaceId::new(reader.u8()?.into()).ok_or(DecodeError::Range)?;
+        full.version = read_size(reader)?;
     }
+    Ok(full)
 }
 
 pub(super) fn put_actor(out: &mut Vec<u8>, actor: &Actor) {

@@ -212,8 +212,13 @@ fn call(words: &[&[u8]]) -> Batch {
     }
     let spec = quorate_api::command::lookup(words[0]).unwrap();
     let consistency = Consistency::Lease;
-    let request =
-        Request::Call { scope: Scope::slot(5), spec, db: 0, consistency, spans: 0..spans.len() };
+    let request = Request::Call {
+        scope: Scope::slot(5).into(),
+        spec,
+        db: 0,
+        consistency,
+        spans: 0..spans.len(),
+    };
     Batch { requests: vec![(ID, request)], weight: bytes.len(), bytes, spans }
 }
 
@@ -248,9 +253,9 @@ fn every_boxed_request() -> Batch {
             sender,
         }),
         BoxedRequest::Caller(Caller::default()),
-        BoxedRequest::Call(Scope::Databases, set.clone()),
+        BoxedRequest::Call(Scope::Databases.into(), set.clone()),
         BoxedRequest::Transact(
-            Scope::Slots { first: 1, last: 16383 },
+            Scope::Slots { first: 1, last: 16383 }.into(),
             Transaction { watches, calls: vec![set], idempotency },
         ),
         BoxedRequest::CutShort,

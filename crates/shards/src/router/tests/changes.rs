@@ -34,12 +34,12 @@ fn split_now(world: &mut World, location: Location) {
     world.machine.put(split.child, location);
 }
 
-fn send(client: &mut Client, lines: &[&str]) {
+pub(super) fn send(client: &mut Client, lines: &[&str]) {
     lines.iter().for_each(|line| client.session.submit(call(line).as_call()));
 }
 
 /// Returns the commands executed since the previous call, each formatted as `shard: command`.
-fn executed(world: &World) -> Vec<String> {
+pub(super) fn executed(world: &World) -> Vec<String> {
     let line = |(shard, call): (ShardId, OwnedCall)| {
         let words = Vec::from_iter(call.args.as_args().iter_from(0)).join(&b' ');
         format!("{shard}: {}", String::from_utf8(words).unwrap())

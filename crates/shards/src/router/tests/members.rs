@@ -4,13 +4,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
-use quorate_api::scope::{Need, Scope, ScopedSession};
+use quorate_api::prefix::PrefixSet;
+use quorate_api::scope::{FullScope, Need, Scope, ScopedSession};
 use quorate_api::shards::{ShardId, ShardMap, Split};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{
@@ -73,6 +75,7 @@ impl Data {
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) map: RefCell<ShardMap>,
+    pub(super) caches: RefCell<Arc<PrefixSet>>,
     pub(super) data: RefCell<Data>,
     pub(super) failures: RefCell<BTreeMap<ShardId, Error>>,
     pub(super) sessions: RefCell<Vec<Weak<RefCell<State>>>>,
@@ -86,7 +89,7 @@ pub(super) struct Cluster {
 struct Request {
     calls: Vec<OwnedCall>,
     is_transaction: bool,
-    scope: Option<Scope>,
+    scope: Option<FullScope>,
     acl_version: AclVersion,
 }
 
@@ -165,16 +168,19 @@ impl Cluster {
         }
     }
 
-    fn owns(&self, shard: ShardId, scope: Scope) -> bool {
+    fn owns(&self, shard: ShardId, FullScope { scope, namespace, version }: FullScope) -> bool {
         let map = self.map.borrow();
-        match scope {
-            Scope::Slots { first, last } => (first..=last).all(|slot| map.shard_of(slot) == shard),
-            Scope::Shard { slots } => {
-                map.slots(shard).is_some_and(|it| it.count() == usize::from(slots))
-            }
-            Scope::Databases => shard.0 == map.count().min(1),
-            Scope::Root => shard == ShardId::ROOT,
-        }
+        let Some(owner) = map.owner(shard) else {
+            return shard == ShardId::ROOT && (scope == Scope::Root || map.count() == 0);
+        };
+        let has_slots = match scope {
+            Scope::Slots { first, last } => (first..=last).all(|slot| owner.slots.contains(slot)),
+            Scope::Shard { slots } => owner.slots.count() == usize::from(slots),
+            Scope::Whole => owner.slots.is_all(),
+            Scope::Databases => shard == ShardId::FIRST,
+            Scope::Root => false,
+        };
+        has_slots && namespace == owner.namespace && version >= owner.version
     }
 
     fn allows(&self, shard: ShardId, request: &Request) -> bool {
@@ -221,7 +227,7 @@ impl Cluster {
     ) -> Reply {
         let shard = session.borrow().shard;
         let call = owned.as_call();
-        let owns = |db, key: &[u8]| self.owns(shard, Scope::of_key(db, key));
+        let owns = |db, key: &[u8]| self.map.borrow().shard_of_key(db, key) == shard;
         assert!(call.spec.key_positions(call.args).all(|at| owns(call.db, call.args.at(at))));
         self.log.borrow_mut().push((shard, owned.clone()));
         if call.spec.id == Id::Getset {
@@ -248,7 +254,7 @@ pub(super) struct Member(pub(super) Rc<Cluster>, pub(super) ShardId);
 struct MemberSession {
     cluster: Rc<Cluster>,
     state: Rc<RefCell<State>>,
-    scope: Option<Scope>,
+    scope: Option<FullScope>,
     acl_version: AclVersion,
 }
 
@@ -282,6 +288,9 @@ impl Group for Member {
     fn shared_revision(&self) -> u64 {
         0
     }
+    fn caches(&self) -> Arc<PrefixSet> {
+        Arc::clone(&self.0.caches.borrow())
+    }
     fn limit_tracking(&self, _: usize) {}
     fn free(&self, _: Box<dyn Send>) {}
 }
@@ -298,7 +307,7 @@ impl MemberSession {
 }
 
 impl ScopedSession for MemberSession {
-    fn act_in(&mut self, scope: Scope) {
+    fn set_scope(&mut self, scope: FullScope) {
         self.scope = Some(scope);
     }
     fn forget_scope(&mut self) {

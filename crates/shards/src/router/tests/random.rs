@@ -1,5 +1,5 @@
 //! Compares the replies to random commands with a sequential model while shards split and move.
-//! Some seeds also break connections to remote members.
+//! Some seeds also break connections to remote members, and some create namespaces.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -7,6 +7,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
+use quorate_api::namespace::Namespaces;
+use quorate_api::prefix::Prefix;
 use quorate_api::scope::several_slots;
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_api::slot::slot;
@@ -22,6 +24,8 @@ struct Rules {
     /// as `FLUSHALL`.
     is_alone: bool,
     breaks: bool,
+    /// Splits also create namespaces, whose prefixes end with the hash tag at the latest.
+    has_namespaces: bool,
 }
 
 /// A test client with a model of its expected replies. No other client uses its keys, so executing
@@ -93,7 +97,8 @@ impl ModelClient {
             if is_transaction { 8 } else { 9 + 3 * u64::from(rules.is_alone) + world.below(2) };
         // Until the router has applied the first split, the model cannot predict whether a
         // cross-slot request is rejected.
-        let is_sharded = *world.shared.shards.borrow() > 0;
+        // With namespaces, any split can change that.
+        let is_sharded = *world.shared.shards.borrow() > 0 && !rules.has_namespaces;
         let tag_and_db = (world.below(6), u8::from(world.below(4) == 0));
         let is_single_slot = is_transaction && (!is_sharded || world.below(2) == 0);
         let tag_and_db = is_single_slot.then_some(tag_and_db);
@@ -102,7 +107,8 @@ impl ModelClient {
         );
         let slots = BTreeSet::from_iter(calls.iter().flat_map(|call| {
             let args = call.args.as_args();
-            call.spec.key_positions(args).map(move |at| (call.db == 0).then(|| slot(args.at(at))))
+            let has_slots = call.db == 0 || rules.has_namespaces;
+            call.spec.key_positions(args).map(move |at| has_slots.then(|| slot(args.at(at))))
         }));
         let is_rejected = slots.len() > 1 && (is_transaction || calls[0].spec.id == Id::Mset);
         let mut execute =
@@ -179,8 +185,8 @@ impl ModelClient {
 struct Splitting(Option<(Split, u8)>);
 
 impl Splitting {
-    fn step(&mut self, world: &mut World) {
-        let Some((split, steps)) = self.0.take() else { return self.plan(world) };
+    fn step(&mut self, world: &mut World, rules: Rules) {
+        let Some((split, steps)) = self.0.take() else { return self.plan(world, rules) };
         match steps {
             0 if world.below(5) == 0 => return world.end_plan(),
             0 => world.cluster.split(&split),
@@ -193,31 +199,50 @@ impl Splitting {
         self.0 = Some((split, steps + 1));
     }
 
-    fn plan(&mut self, world: &mut World) {
-        let tag = slot(world.below(6).to_string().as_bytes());
+    fn plan(&mut self, world: &mut World, rules: Rules) {
+        let (parent, tag) = random_owner(world, rules);
         let kind = world.below(3);
         let map = world.cluster.map.borrow().clone();
-        let parent = map.shard_of(tag);
         let slots = map.slots(parent).map_or_else(Slots::all, |all| {
             all.filter(|slot| {
                 [slot == tag, slot >= tag, slot < tag][usize::try_from(kind).unwrap()]
             })
         });
-        let split = world.split_of(parent, slots);
+        let mut split = world.split_of(parent, slots);
+        if rules.has_namespaces && parent == ShardId::ROOT {
+            split.namespaces = Namespaces::whole().into();
+        } else if rules.has_namespaces && world.below(4) > 0 {
+            let prefixes = Vec::from_iter((0..=world.below(2)).map(|_| random_prefix(world)));
+            let Ok(plan) = map.plan_namespace(&prefixes) else { return };
+            split = Split { number: split.number, ..plan };
+        }
         if map.after(&split).is_some() {
             world.plan(&split);
-            // Complete the requests from before the split was planned. In a real cluster, they
-            // finish before the new shard has caught up.
-            world.settle();
+            // Complete the requests from before a split by slots was planned. In a real cluster,
+            // they finish before the new shard has caught up.
+            if split.prefixes.is_empty() {
+                world.settle();
+            }
             self.0 = Some((split, 0));
         }
     }
 }
 
+fn random_prefix(world: &mut World) -> Prefix {
+    let tag = format!("{{{}}}", world.below(6));
+    Prefix::new(u8::from(world.below(3) == 0), &tag[..world.pick(4)]).unwrap()
+}
+
+/// Returns the shard and the slot of a random hash tag.
+fn random_owner(world: &mut World, rules: Rules) -> (ShardId, u16) {
+    let key = format!("{{{}}}", world.below(6));
+    let db = u8::from(rules.has_namespaces && world.below(3) == 0);
+    (world.cluster.map.borrow().shard_of_key(db, key.as_bytes()), slot(key.as_bytes()))
+}
+
 fn disturb(world: &mut World, rules: Rules) {
     let count = world.cluster.map.borrow().count();
-    let tag = slot(world.below(6).to_string().as_bytes());
-    let shard = world.cluster.map.borrow().shard_of(tag);
+    let (shard, _) = random_owner(world, rules);
     match (world.machine.location(shard), world.below(3)) {
         (Location::Unavailable, _) => {}
         _ if count == 0 => {}
@@ -229,8 +254,9 @@ fn disturb(world: &mut World, rules: Rules) {
 
 /// Runs one randomized test, and returns how many requests the groups rejected because their slots
 /// had moved.
-fn run(seed: u64) -> usize {
-    let rules = Rules { is_alone: seed.is_multiple_of(3), breaks: seed.is_multiple_of(4) };
+fn run(seed: u64, has_namespaces: bool) -> usize {
+    let rules =
+        Rules { is_alone: seed.is_multiple_of(3), breaks: seed.is_multiple_of(4), has_namespaces };
     let mut world = World::new(seed, [0, 0, 1, 3, 48][usize::try_from(seed % 5).unwrap()]);
     let count = if rules.is_alone { 1 } else { 4 };
     let mut clients = Vec::from_iter((0..count).map(|_| ModelClient::new(&mut world)));
@@ -248,7 +274,7 @@ fn run(seed: u64) -> usize {
                     left.push((old.name, old.model));
                 }
             }
-            1..4 => splitting.step(&mut world),
+            1..4 => splitting.step(&mut world, rules),
             4 | 5 => disturb(&mut world, rules),
             6..12 => world.advance(Duration::from_millis(20)),
             12..16 => client.unblock(),
@@ -261,7 +287,7 @@ fn run(seed: u64) -> usize {
         }
     }
     while splitting.0.is_some() {
-        splitting.step(&mut world);
+        splitting.step(&mut world, rules);
     }
     // From now on, only woken clients and tasks make progress, so a lost wake-up fails the test.
     for _ in 0..3 {
@@ -307,7 +333,7 @@ fn each_client_is_told_what_one_server_would_tell_it_in_order() {
     let count = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
     let rejections = (first..first + count).map(|seed| {
         println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-shards each_client");
-        run(seed)
+        run(seed, false) + run(seed, true)
     });
     assert!(rejections.sum::<usize>() > 100, "hardly anything was repeated");
 }

@@ -284,8 +284,12 @@ impl World {
 
     /// Builds a split that moves `slots` from `parent` to a new shard with the next unused ID.
     pub(super) fn split_of(&self, parent: ShardId, slots: Slots) -> Split {
-        let child = ShardId(self.cluster.map.borrow().count() + 1);
-        Split { number: 1, parent, child, slots, machines: Vec::new() }
+        Split { number: self.next_version(), ..self.cluster.map.borrow().plan_slots(parent, slots) }
+    }
+
+    /// Returns the version of the next layout, which is also the number of a split planned in it.
+    pub(super) fn next_version(&self) -> u64 {
+        self.machine.layout().map_or(1, |layout| layout.version + 1)
     }
 
     /// Publishes `split` as planned, and makes the router apply that layout. Starts the router if

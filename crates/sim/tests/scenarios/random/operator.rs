@@ -7,6 +7,7 @@
 mod checks;
 mod faults;
 mod fleet;
+mod namespaces;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -58,10 +59,14 @@ enum Operation {
     Balance,
     Cancel,
     Backup,
+    SplitNamespace,
+    SpreadNamespace,
+    ChangeCaches,
 }
 
 impl Operation {
-    /// Operations with many steps appear more than once.
+    /// Operations with many steps appear more than once. The tests of planted bugs depend on what
+    /// each seed draws from this list, so new operations belong in another profile.
     const WEIGHTED: [Self; 15] = [
         Self::Join,
         Self::Join,
@@ -100,7 +105,14 @@ impl Operation {
                 Some(format!("POLICY replace-after 4s voters {voters}"))
             }
             Self::Transfer => Some("TRANSFER".to_owned()),
-            Self::Grow | Self::Split if shards >= SHARDS_MAX => None,
+            Self::Grow | Self::Split | Self::SplitNamespace | Self::SpreadNamespace
+                if shards >= SHARDS_MAX =>
+            {
+                None
+            }
+            Self::SplitNamespace => return namespaces::split(fleet, chance, 1),
+            Self::SpreadNamespace => return namespaces::split(fleet, chance, 2),
+            Self::ChangeCaches => return namespaces::change_caches(fleet, chance),
             Self::Grow => Some(format!("GROW {} FORCE", shards + 1)),
             Self::Split => Some(format!("SPLIT {}", chance.below(16384))),
             Self::Balance => Some("BALANCE".to_owned()),
@@ -118,11 +130,13 @@ impl Operation {
     /// The steps at which a fault can interrupt this operation.
     fn triggers(self) -> Vec<Trigger> {
         match self {
-            Self::Grow | Self::Split => Trigger::of_split(),
+            Self::Grow | Self::Split | Self::SplitNamespace | Self::SpreadNamespace => {
+                Trigger::of_split()
+            }
             Self::Join | Self::Remove | Self::Replace | Self::Policy | Self::Balance => {
                 Trigger::of_move()
             }
-            Self::Transfer | Self::Cancel | Self::Backup => Vec::new(),
+            Self::Transfer | Self::Cancel | Self::Backup | Self::ChangeCaches => Vec::new(),
         }
     }
 }

@@ -212,10 +212,14 @@ impl Fleet {
 
     /// Sends an administrative command to a random node.
     pub(super) fn send(&mut self, chance: &mut Chance, command: &str) {
+        self.send_words(chance, &Vec::from_iter(command.split(' ')));
+    }
+
+    /// Like [`Fleet::send`], for arguments that contain spaces.
+    pub(super) fn send_words(&mut self, chance: &mut Chance, words: &[&str]) {
         let number = *chance.pick(&self.running()).unwrap();
-        self.record(&format!("{command}, sent to n{number}"));
-        let words = Vec::from_iter(command.split(' '));
-        self.sim.begin_anywhere(&format!("n{number}:{OPERATOR_PORT}"), &[&words]);
+        self.record(&format!("{}, sent to n{number}", words.join(" ")));
+        self.sim.begin_anywhere(&format!("n{number}:{OPERATOR_PORT}"), &[words]);
     }
 
     pub(super) fn hold_down(&mut self, number: u64, how: Kill) {

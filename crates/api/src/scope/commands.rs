@@ -1,0 +1,258 @@
+//! Determines the scope of a single command from its keys, databases and patterns.
+
+use super::{FullScope, Need, Rule, Scope, rule};
+use crate::glob::literal_prefix;
+use crate::limits::DATABASES;
+use crate::namespace::{NamespaceId, Namespaces};
+use crate::slot::{SLOTS, slot, tagged_slot};
+use crate::{Args, CommandId as Id, Reply, Spec};
+
+impl Namespaces {
+    /// Returns the scope of `key` in the database `db`.
+    #[inline]
+    pub fn scope_of_key(&self, db: u8, key: &[u8]) -> FullScope {
+        self.scope_in(self.of_key(db, key), db, || slot(key))
+    }
+
+    /// Returns the scope of the keys of `namespace` in the database `db` that hash to `slot`. The
+    /// slot is computed only if those keys are spread.
+    #[inline]
+    pub fn scope_in(
+        &self,
+        namespace: NamespaceId,
+        db: u8,
+        slot: impl FnOnce() -> u16,
+    ) -> FullScope {
+        let scope = self.undivided(namespace, db).unwrap_or_else(|| Scope::slot(slot()));
+        scope.within(namespace)
+    }
+
+    /// Returns the common scope of all keys of `namespace` in `db`, unless those keys are spread.
+    #[inline]
+    fn undivided(&self, namespace: NamespaceId, db: u8) -> Option<Scope> {
+        if self.is_spread(namespace) {
+            (db != 0 && namespace == NamespaceId::DEFAULT).then_some(Scope::Databases)
+        } else {
+            Some(Scope::Whole)
+        }
+    }
+
+    /// Returns the scope of a script that declares no keys: the namespace of the database's empty
+    /// prefix, or the root group if the database is spread.
+    pub fn scope_without_keys(&self, db: u8) -> FullScope {
+        let namespace = self.of_key(db, b"");
+        self.undivided(namespace, db).map_or(FullScope::ROOT, |scope| scope.within(namespace))
+    }
+
+    /// Returns the common scope of all keys in `db` that begin with `start`, if there is one.
+    pub fn scope_under(&self, db: u8, start: &[u8]) -> Option<FullScope> {
+        let namespace = self.only_under(db, start)?;
+        let scope = self.undivided(namespace, db).or_else(|| tagged_slot(start).map(Scope::slot));
+        Some(scope?.within(namespace))
+    }
+
+    fn only_under(&self, db: u8, start: &[u8]) -> Option<NamespaceId> {
+        let mut found = self.under(db, start);
+        if found.len() == 1 { found.pop_first() } else { None }
+    }
+
+    /// Determines the data that a command accesses when executed in the database `db`.
+    ///
+    /// # Errors
+    /// Returns the error reply if a cluster with these namespaces does not support the call.
+    #[inline]
+    pub fn need(&self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Need<FullScope>, Reply> {
+        match rule(spec) {
+            Some(Rule::Keys) => Ok(self.need_of_keys(db, spec, args)),
+            rule => {
+                let rule = rule.unwrap_or(Rule::Refused("it is no command on data"));
+                self.need_by(rule, db, spec, args)
+            }
+        }
+    }
+
+    #[inline]
+    fn need_of_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
+        if !self.is_slots_only() {
+            return self.need_of_prefixed_keys(db, spec, args);
+        }
+        if db != 0 {
+            return Need::One(Scope::Databases.into());
+        }
+        let slots = spec.key_positions(args).map(|at| slot(args.at(at)));
+        common(slots).map(|slot| Scope::slot(slot).into())
+    }
+
+    #[inline(never)]
+    fn need_of_prefixed_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
+        common(spec.key_positions(args).map(|at| self.scope_of_key(db, args.at(at))))
+    }
+
+    #[inline(never)]
+    fn need_by(
+        &self,
+        rule: Rule,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Need<FullScope>, Reply> {
+        Ok(match rule {
+            Rule::Keys => self.need_of_keys(db, spec, args),
+            Rule::KeysAndDatabase => self.need_of_transfer(db, spec, args)?,
+            Rule::KeysAndPatterns => {
+                self.check_patterns(db, args)?;
+                self.need_of_keys(db, spec, args)
+            }
+            Rule::TwoDatabases => Need::One(self.scope_of_swap(args)?),
+            Rule::Database => {
+                self.scope_under(db, matched_start(spec, args)).map_or(Need::AllShards, Need::One)
+            }
+            Rule::AllShards => Need::AllShards,
+            Rule::Slot => {
+                let slot = number(args.at(1)).filter(|slot| *slot < SLOTS);
+                match (self.scope_under(db, b""), self.only_under(db, b""), slot) {
+                    (Some(scope), _, _) => Need::One(scope),
+                    // Any group can tell the client that the slot is invalid.
+                    (_, _, None) => Need::Nothing,
+                    (_, Some(only), Some(slot)) => Need::One(Scope::slot(slot).within(only)),
+                    (_, None, Some(_)) => Need::AllShards,
+                }
+            }
+            Rule::Root => Need::One(FullScope::ROOT),
+            Rule::Refused(why) => {
+                let name = spec.name.replace('.', " ");
+                return Err(Reply::err(format!("{name} does not work with shards: {why}")));
+            }
+        })
+    }
+
+    /// Handles MOVE and COPY, whose destination can be in another database.
+    fn need_of_transfer(
+        &self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Need<FullScope>, Reply> {
+        let keys = transfer_keys(db, spec, args);
+        match keys.map(|(db, key)| self.scope_of_key(db, key)) {
+            [from, to] if from == to => Ok(Need::One(from)),
+            [from, to] if from.with(to).is_some() => Ok(Need::SeveralSlots),
+            scopes => Err(self.conflict(scopes, &keys)),
+        }
+    }
+
+    fn scope_of_swap(&self, args: Args<'_>) -> Result<FullScope, Reply> {
+        match [1, 2].map(|at| database(args.at(at))) {
+            [Some(one), Some(other)] if one != other => {
+                match [one, other].map(|db| self.scope_under(db, b"")) {
+                    [Some(first), Some(second)] if first == second => Ok(first),
+                    _ => Err(self.separate_databases(one, other)),
+                }
+            }
+            // The command fails or has no effect, so any shard can execute it.
+            _ => Ok(self.scope_in(NamespaceId::DEFAULT, 1, || 0)),
+        }
+    }
+
+    /// Refuses a SORT whose patterns may name keys outside the scope of the sorted key.
+    fn check_patterns(&self, db: u8, args: Args<'_>) -> Result<(), Reply> {
+        let own = self.scope_of_key(db, args.at(1));
+        for (option, start) in sort_patterns(args) {
+            if let Some(other) = self.under(db, start).into_iter().find(|it| *it != own.namespace) {
+                return Err(self.conflict([own, Scope::Whole.within(other)], &[(db, args.at(1))]));
+            }
+            if self.scope_under(db, start) != Some(own) {
+                return Err(Reply::err(format!(
+                    "{option} option of SORT denied in Cluster mode when keys formed by the \
+                     pattern may be in different slots."
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[inline]
+fn common<T: PartialEq>(mut scopes: impl Iterator<Item = T>) -> Need<T> {
+    match scopes.next() {
+        None => Need::Nothing,
+        Some(first) if scopes.all(|other| other == first) => Need::One(first),
+        Some(_) => Need::SeveralSlots,
+    }
+}
+
+/// Returns the keys that a command names, each with its database.
+pub fn named_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])> {
+    if rule(spec) == Some(Rule::KeysAndDatabase) {
+        return transfer_keys(db, spec, args).into();
+    }
+    spec.key_positions(args).map(|at| (db, args.at(at))).collect()
+}
+
+/// Returns the prefixes, each with its database, under which a command can access any key without
+/// naming the key. Examples are the pattern of KEYS, and the empty prefix for FLUSHDB.
+pub fn searched_prefixes<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])> {
+    match rule(spec) {
+        Some(Rule::Database | Rule::Slot) => vec![(db, matched_start(spec, args))],
+        Some(Rule::KeysAndPatterns) => {
+            sort_patterns(args).into_iter().map(|(_, start)| (db, start)).collect()
+        }
+        Some(Rule::TwoDatabases) => {
+            args.iter_from(1).filter_map(database).map(|db| (db, &b""[..])).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the bytes with which every key in the reply of KEYS or SCAN begins. The result is empty
+/// for other commands.
+pub fn matched_start<'a>(spec: &Spec, args: Args<'a>) -> &'a [u8] {
+    let pattern = match spec.id {
+        Id::Keys => args.get(1),
+        // Every option of SCAN has one value, and the last MATCH wins.
+        Id::Scan => (2..args.len())
+            .step_by(2)
+            .rfind(|at| args.at(*at).eq_ignore_ascii_case(b"MATCH"))
+            .and_then(|at| args.get(at + 1)),
+        _ => None,
+    };
+    literal_prefix(pattern.unwrap_or_default())
+}
+
+fn number(word: &[u8]) -> Option<u16> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// Returns `None` for an argument that the command itself rejects.
+fn database(word: &[u8]) -> Option<u8> {
+    u8::try_from(number(word)?).ok().filter(|db| *db < DATABASES)
+}
+
+/// Returns the source and the destination of MOVE or COPY. The last DB option of COPY wins.
+fn transfer_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> [(u8, &'a [u8]); 2] {
+    let database_at = |at| args.get(at).and_then(database).unwrap_or(db);
+    let source = (db, args.at(1));
+    if spec.id == Id::Move {
+        return [source, (database_at(2), args.at(1))];
+    }
+    let option = (3..args.len()).rfind(|at| args.at(*at).eq_ignore_ascii_case(b"DB"));
+    [source, (option.map_or(db, |at| database_at(at + 1)), args.at(2))]
+}
+
+/// Returns each BY or GET option of SORT that reads keys, with the pattern's bytes before the `*`.
+fn sort_patterns(args: Args<'_>) -> Vec<(&'static str, &[u8])> {
+    let mut patterns = Vec::new();
+    let mut at = 2;
+    while let Some(word) = args.get(at) {
+        let is = |name: &&str| word.eq_ignore_ascii_case(name.as_bytes());
+        let option = ["BY", "GET"].into_iter().find(is);
+        let pattern = args.at(at + 1);
+        if let Some(option) = option
+            && let Some(star) = pattern.iter().position(|byte| *byte == b'*')
+        {
+            patterns.push((option, pattern.split_at(star).0));
+        }
+        at += if is(&"LIMIT") { 3 } else { 1 + usize::from(option.is_some() || is(&"STORE")) };
+    }
+    patterns
+}

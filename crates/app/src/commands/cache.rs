@@ -1,0 +1,127 @@
+//! Implements `quorate cache`, which shows and changes the list of prefixes that may be evicted.
+
+use std::io::Write;
+use std::time::Duration;
+
+use quorate_api::prefix::Prefix;
+use quorate_client::http::Cluster;
+use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
+use serde_json::{Value, json};
+
+use crate::commands::prefixes::{PrefixArgs, from_json, to_json};
+use crate::confirmation::{Confirmation, show_dry_run};
+use crate::failure::Failure;
+use crate::flags::table::CommandTable;
+use crate::output::{self, Output};
+use crate::settings::layers::{Layer, Layers};
+use crate::settings::tool;
+
+/// Longer than a node waits for a leader.
+const TIMEOUT: Duration = Duration::from_secs(15);
+const LIST: &str = "GET /v1/cluster/caches";
+
+/// Runs `cache list`, `cache add` or `cache remove`.
+///
+/// # Errors
+/// No node responds, or the change is rejected or not confirmed.
+pub(crate) fn run(
+    table: &'static CommandTable,
+    flags: Layer,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let layers = tool::layers(table, flags, Protocol::Http)?;
+    let (output, cluster) = (output::chosen(&layers)?, tool::http(&layers)?);
+    Executor::new()?.run(async {
+        let (line, body) = match table.name {
+            "cache list" => (LIST, Value::Null),
+            "cache add" => {
+                ("POST /v1/cluster/caches/add", json!({ "prefixes": to_json(&selected(&layers)?) }))
+            }
+            _ => return remove(&cluster, &layers, output, out).await,
+        };
+        show(&ask(&cluster, line, &body).await?, output, out)
+    })
+}
+
+fn selected(layers: &Layers) -> Result<Vec<Prefix>, Failure> {
+    let prefixes = PrefixArgs::of(layers).prefixes()?;
+    if prefixes.is_empty() {
+        return Err(Failure::usage("no keys are selected: pass --prefix or --database"));
+    }
+    Ok(prefixes)
+}
+
+async fn remove(
+    cluster: &Cluster,
+    layers: &Layers,
+    output: Output,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let (removed, confirmation) = (selected(layers)?, Confirmation::of(layers)?);
+    let mut left = prefixes_in(&ask(cluster, LIST, &Value::Null).await?)?;
+    // After a typing error, the operator would believe that the keys are protected.
+    if let Some(unlisted) = removed.iter().find(|prefix| !left.contains(prefix)) {
+        return Err(Failure::other(format!(
+            "{unlisted} is not in the cache list, so nothing was changed: see `quorate cache list`"
+        )));
+    }
+    left.retain(|prefix| !removed.contains(prefix));
+    let consequences = [if left.is_empty() {
+        "The cache list will be empty, so any key may be evicted, including queues and locks."
+            .to_owned()
+    } else {
+        format!("Eviction will be limited to {}.", Prefix::describe_all(&left))
+    }];
+    // Without `force`, the cluster also rejects the second of two removals that empty the list.
+    let force = match confirmation {
+        Confirmation::DryRun => return show_dry_run(&consequences, output, out),
+        Confirmation::Given => true,
+        Confirmation::Interactive if left.is_empty() => {
+            confirmation.ask(&consequences)?;
+            true
+        }
+        Confirmation::Interactive | Confirmation::Unattended => false,
+    };
+    let body = json!({ "prefixes": to_json(&removed), "force": force });
+    show(&ask(cluster, "POST /v1/cluster/caches/remove", &body).await?, output, out)
+}
+
+async fn ask(cluster: &Cluster, line: &str, body: &Value) -> Result<Value, Failure> {
+    let answer = cluster.ask_any(line, body, TIMEOUT).await.map_err(Failure::unanswered)?;
+    if answer.status == 404 {
+        return Err(Failure::other(
+            "the node does not support a cache list: upgrade all members to version 0.5.0 or later",
+        ));
+    }
+    answer.success().map_err(Failure::other)
+}
+
+fn prefixes_in(response: &Value) -> Result<Vec<Prefix>, Failure> {
+    response.get("prefixes").and_then(from_json).ok_or_else(|| {
+        Failure::other("the response contains no cache list: check that --addr is a Quorate node")
+    })
+}
+
+fn show(response: &Value, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+    let prefixes = prefixes_in(response)?;
+    if output == Output::Json {
+        return Ok(writeln!(out, "{response:#}")?);
+    }
+    if prefixes.is_empty() {
+        writeln!(out, "The cache list is empty, so the eviction policy applies to all keys.")?;
+    } else {
+        writeln!(out, "Only these keys may be evicted:")?;
+    }
+    for prefix in prefixes {
+        writeln!(out, "  {prefix}")?;
+    }
+    if response.get("policy").and_then(Value::as_str) == Some("noeviction") {
+        writeln!(
+            out,
+            "Eviction is disabled (noeviction). To enable it, run `quorate config set \
+             max-memory-policy allkeys-lru`."
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! Converts key prefixes from the flags `--prefix` and `--database`, and to and from JSON.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_api::limits::{DATABASES, PREFIXES_MAX};
+use quorate_api::prefix::Prefix;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::flags::table::REST_SEPARATOR;
+use crate::settings::layers::Layers;
+
+/// The values of the repeatable flags `--prefix` and `--database`.
+#[derive(Debug)]
+pub(crate) struct PrefixArgs<'a> {
+    prefixes: Vec<&'a str>,
+    databases: Vec<&'a str>,
+}
+
+impl<'a> PrefixArgs<'a> {
+    /// Reads both flags.
+    pub(crate) fn of(layers: &'a Layers) -> Self {
+        let values = |name: &str| {
+            layers.get(name).into_iter().flat_map(|it| it.text.split(REST_SEPARATOR)).collect()
+        };
+        Self { prefixes: values("prefix"), databases: values("database") }
+    }
+
+    /// Returns the sorted, distinct prefixes, or an empty list if neither flag is given.
+    /// `--database` alone names entire databases, and otherwise the database of the prefixes.
+    ///
+    /// # Errors
+    /// A value is invalid or exceeds a limit, or prefixes are combined with several databases.
+    pub(crate) fn prefixes(&self) -> Result<Vec<Prefix>, Failure> {
+        self.parse().map_err(Failure::usage)
+    }
+
+    fn parse(&self) -> Result<Vec<Prefix>, String> {
+        // An unset shell variable must not select an entire database.
+        if self.prefixes.contains(&"") {
+            return Err("--prefix is empty: to select all keys, use only --database".to_owned());
+        }
+        if !self.prefixes.is_empty() && self.databases.len() > 1 {
+            return Err("--prefix applies to one database: give --database only once".to_owned());
+        }
+        if self.prefixes.is_empty() && self.databases.is_empty() {
+            return Ok(Vec::new());
+        }
+        let databases: &[&str] = if self.databases.is_empty() { &["0"] } else { &self.databases };
+        let texts: &[&str] = if self.prefixes.is_empty() { &[""] } else { &self.prefixes };
+        let mut all = Vec::new();
+        for database in databases {
+            let db = database.parse().map_err(|_| {
+                format!("--database is {database:?}: use a number from 0 to {}", DATABASES - 1)
+            })?;
+            for text in texts {
+                all.push(Prefix::new(db, *text)?);
+            }
+        }
+        all.sort_unstable();
+        all.dedup();
+        if all.len() > PREFIXES_MAX {
+            return Err(format!(
+                "at most {PREFIXES_MAX} prefixes are possible: use a shorter prefix that several \
+                 of them have in common"
+            ));
+        }
+        Ok(all)
+    }
+}
+
+/// Returns `prefixes` as a list of objects such as `{"database": 0, "prefix": "cache:"}`.
+pub(crate) fn to_json(prefixes: &[Prefix]) -> Value {
+    let object = |prefix: &Prefix| {
+        let bytes = match str::from_utf8(prefix.bytes()) {
+            Ok(text) => json!(text),
+            Err(_) => json!({ "base64": BASE64_STANDARD.encode(prefix.bytes()) }),
+        };
+        json!({ "database": prefix.db(), "prefix": bytes })
+    };
+    prefixes.iter().map(object).collect()
+}
+
+/// Reads a list in the form of [`to_json`]. Returns `None` for any other value.
+pub(crate) fn from_json(list: &Value) -> Option<Vec<Prefix>> {
+    let prefix = |object: &Value| {
+        let bytes = match &object["prefix"] {
+            Value::String(text) => text.clone().into_bytes(),
+            binary => BASE64_STANDARD.decode(binary["base64"].as_str()?).ok()?,
+        };
+        Prefix::new(u8::try_from(object["database"].as_u64()?).ok()?, bytes).ok()
+    };
+    list.as_array()?.iter().map(prefix).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli;
+
+    fn described(flags: &str) -> Option<String> {
+        let args = format!("quorate shard split {flags}");
+        let parsed = cli::parse(args.split(' ').map(std::ffi::OsString::from)).unwrap();
+        let layers = Layers::new(parsed.table, vec![parsed.flags]);
+        PrefixArgs::of(&layers).prefixes().ok().map(|all| Prefix::describe_all(&all))
+    }
+
+    #[test]
+    fn flags_name_entire_databases_or_prefixes_in_one_database() {
+        for (flags, expected) in [
+            ("--yes", ""),
+            ("--database 3 --database 1 --database 3", "database 1, database 3"),
+            ("--prefix b --prefix a,c", r#"prefix "a,c", prefix "b""#),
+            ("--prefix a --database 2", r#"prefix "a" in database 2"#),
+        ] {
+            assert_eq!(described(flags).as_deref(), Some(expected));
+        }
+        for wrong in
+            ["--prefix=", "--database 16", "--database x", "--prefix a --database 1 --database 2"]
+        {
+            assert_eq!(described(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn text_and_binary_prefixes_survive_json() {
+        let prefixes = vec![Prefix::new(0, "é:").unwrap(), Prefix::new(3, [0xff]).unwrap()];
+        assert_eq!(from_json(&to_json(&prefixes)), Some(prefixes));
+    }
+}

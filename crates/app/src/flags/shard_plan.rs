@@ -1,0 +1,27 @@
+//! Defines the flags and help of `quorate shard plan`.
+
+use super::shared::{
+    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
+use super::table::{CommandTable, Family, Flag};
+
+pub(super) const WATCH: Flag =
+    Flag::value("watch", "TIME", "How long to watch the traffic of every node.")
+        .default("1m")
+        .on_command_line_only();
+
+pub(crate) const TABLE: CommandTable = CommandTable {
+    name: "shard plan",
+    about: "Watches the traffic, and proposes splits that give applications their own shards",
+    after: "You can connect to any member. The command changes nothing, and needs the permissions \
+        to run MONITOR and to read all keys.\n\n\
+        Exit codes: 0 if every node was watched, 1 otherwise, 2 for a usage error.",
+    env_prefix: "QUORATE_",
+    families: &[
+        Family { heading: "Options", flags: &[WATCH, OUTPUT] },
+        Family {
+            heading: "Connection",
+            flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
+        },
+    ],
+};

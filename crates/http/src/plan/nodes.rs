@@ -1,0 +1,236 @@
+//! Starts a watch on every member, and collects the summaries afterwards.
+//!
+//! The messages are [forwarded](crate::server::relay) HTTP requests, so each member checks the
+//! user's permissions itself, and an older version responds with status 404.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use quorate_api::namespace::Namespaces;
+use quorate_api::prefix::{Prefix, PrefixSet};
+use quorate_api::traffic::OBSERVERS_MAX;
+use quorate_api::{CommandId, Status};
+use quorate_env::Env;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use super::WATCH_MAX;
+use super::recorder::{Recorder, Visibility};
+use super::rules::Rules;
+use super::summary::Summary;
+use crate::binary::Binary;
+use crate::client::{Client, LARGE_BYTES, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::server::relay;
+use crate::{answer, json, rights};
+
+/// The path of the messages between nodes.
+pub(super) const PATH: &str = "/v1/cluster/shards/plan/node";
+/// How long a node waits for an overdue [`Message::Finish`], in case the coordinator has failed.
+const GRACE: Duration = Duration::from_secs(60);
+/// The number of concurrent messages. All watches together stay within the limit of the relay.
+const CONCURRENT_MAX: usize = 8;
+
+#[derive(Debug, Deserialize, Serialize)]
+enum Message {
+    Start { id: u64, duration: Duration, is_sharded: bool, tables: Box<[Binary; 3]> },
+    Finish { id: u64 },
+}
+
+fn encode(rules: &Rules) -> Box<[Binary; 3]> {
+    let caches = Vec::from_iter(rules.caches.iter().map(|(prefix, ())| prefix.clone()));
+    let tables = [rules.current.encode(), rules.future.encode(), Prefix::encode_all(&caches)];
+    Box::new(tables.map(|bytes| Binary(bytes.into())))
+}
+
+fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<Rules> {
+    Some(Rules {
+        is_sharded,
+        current: Namespaces::decode(&current.0)?,
+        future: Namespaces::decode(&future.0)?,
+        caches: PrefixSet::new(Prefix::decode_all(&caches.0)?.into_iter().map(|it| (it, ())))?,
+    })
+}
+
+/// Checks the permission to watch, and returns what the user may see about other clients.
+pub(super) fn authorize(client: &Client) -> Result<Visibility, Problem> {
+    client.may_watch_traffic()?;
+    let may = |id: CommandId, word: &str| {
+        client.is_allowed(|known| rights::check_as(known, id, &[word.as_bytes()]))
+    };
+    Ok(Visibility {
+        clients: may(CommandId::Client, "LIST")?,
+        users: may(CommandId::Acl, "USERS")? || may(CommandId::Acl, "LIST")?,
+    })
+}
+
+fn env_of(client: &Client) -> Result<&Env, Problem> {
+    let unsupported = || Problem::new(ProblemKind::Refused, "This node can't watch traffic.");
+    client.env.as_ref().ok_or_else(unsupported)
+}
+
+/// Waits until `timer` expires, or the receiver of `sender` is dropped.
+async fn sleep_while_open<T>(timer: impl Future<Output = ()>, sender: &mut oneshot::Sender<T>) {
+    let mut timer = pin!(timer);
+    poll_fn(|cx| match sender.poll_closed(cx) {
+        Poll::Ready(()) => Poll::Ready(()),
+        Poll::Pending => timer.as_mut().poll(cx),
+    })
+    .await;
+}
+
+/// Handles a message from the coordinating node.
+pub(super) async fn serve(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    authorize(&client)?;
+    let expected = "a request to /v1/cluster/shards/plan instead";
+    let message: Message = json::read(&client, request.into_body(), LARGE_BYTES, expected).await?;
+    answer::json(&client, &execute(&client, &message)?)
+}
+
+/// Executes `message` on this node. The summary of a watch that has just started is empty.
+fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
+    let visibility = authorize(client)?;
+    match *message {
+        Message::Start { id, duration, is_sharded, ref tables } => {
+            let env = env_of(client)?;
+            let rules = decode(is_sharded, tables)
+                .ok_or_else(|| Problem::bad("The namespaces of the watch are invalid."))?;
+            let (mut attached, guard) = oneshot::channel();
+            let mut recorder = Recorder::new(rules, visibility);
+            recorder.expiry_guard.replace(guard);
+            if !client.tap.attach(id, recorder) {
+                let detail = format!(
+                    "The node already runs {OBSERVERS_MAX} watches. Retry when one has ended."
+                );
+                return Err(Problem::new(ProblemKind::Overloaded, detail));
+            }
+            let tap = client.tap.clone();
+            let expiry = env.clock.sleep(duration.min(WATCH_MAX) + GRACE);
+            env.tasks.spawn(Box::pin(async move {
+                sleep_while_open(expiry, &mut attached).await;
+                drop(tap.detach::<Recorder>(id));
+            }));
+            Ok(Summary::default())
+        }
+        Message::Finish { id } => match client.tap.detach::<Recorder>(id) {
+            Some(recorder) => Ok(recorder.summary),
+            None => Err(Problem::new(
+                ProblemKind::Refused,
+                "The node has restarted, or the watch has expired. Watch again.",
+            )),
+        },
+    }
+}
+
+/// The result of watching all members.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    pub(super) summary: Summary,
+    /// The members whose traffic is missing, each with the reason.
+    pub(super) unwatched: BTreeMap<String, String>,
+}
+
+/// A message for all members.
+struct Broadcast {
+    client: Arc<Client>,
+    own_name: String,
+    message: Message,
+    forwarded: Vec<u8>,
+}
+
+impl Broadcast {
+    async fn send(&self, name: &str) -> Result<Summary, String> {
+        let detail = |problem: Problem| problem.detail().replace("Nothing was changed: ", "");
+        if name == self.own_name {
+            return execute(&self.client, &self.message).map_err(detail);
+        }
+        let response = relay::pass_on(&self.client, name, &self.forwarded).await.map_err(detail)?;
+        let status = response.status();
+        if status == StatusCode::NOT_FOUND {
+            return Err("Its version can't watch traffic. Upgrade it to 0.5.0 or later.".to_owned());
+        }
+        // The relay has already limited the size.
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
+        let body = body.map_err(|error| error.to_string())?;
+        let invalid = |error: serde_json::Error| format!("Its response is invalid: {error}.");
+        if status.is_success() {
+            return serde_json::from_slice(&body).map_err(invalid);
+        }
+        let problem: Value = serde_json::from_slice(&body).map_err(invalid)?;
+        Err(problem.get("detail").and_then(Value::as_str).unwrap_or(status.as_str()).to_owned())
+    }
+
+    /// Sends the message to the members `names`, and adds the results to `watched`.
+    async fn send_to_all(&self, names: &[String], rules: &Rules, watched: &mut Watched) {
+        let labels = rules.labels();
+        for chunk in names.chunks(CONCURRENT_MAX) {
+            let mut pending = Vec::from_iter(chunk.iter().map(|it| (it, Box::pin(self.send(it)))));
+            poll_fn(|cx| {
+                pending.retain_mut(|(name, sending)| {
+                    match sending.as_mut().poll(cx) {
+                        Poll::Pending => return true,
+                        Poll::Ready(Ok(summary)) => watched.summary.merge(&labels, summary),
+                        Poll::Ready(Err(why)) => {
+                            watched.unwatched.insert(String::clone(name), why);
+                        }
+                    }
+                    false
+                });
+                if pending.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+        }
+    }
+}
+
+/// Watches the members in `status`, with the credentials in `head`. The work has its own task, so
+/// that the members stop watching as soon as the receiver is dropped.
+pub(super) fn watch(
+    client: &Arc<Client>,
+    mut head: Parts,
+    status: &Status,
+    rules: Rules,
+    duration: Duration,
+) -> Result<oneshot::Receiver<Watched>, Problem> {
+    let env = env_of(client)?;
+    head.uri = Uri::from_static(PATH);
+    let broadcast = |message: Message| -> Result<Broadcast, Problem> {
+        let body = serde_json::to_vec(&message).map_err(|_| Problem::unexpected_reply())?;
+        let forwarded = relay::encoded(&head, &body)?;
+        Ok(Broadcast {
+            client: Arc::clone(client),
+            own_name: status.id.clone(),
+            message,
+            forwarded,
+        })
+    };
+    let id = env.rng.next_u64();
+    let tables = encode(&rules);
+    let start = broadcast(Message::Start { id, duration, is_sharded: rules.is_sharded, tables })?;
+    let finish = broadcast(Message::Finish { id })?;
+    let mut names = Vec::from_iter(status.members.iter().map(|member| member.id.clone()));
+    let clock = Arc::clone(&env.clock);
+    let (mut sender, receiver) = oneshot::channel();
+    env.tasks.spawn(Box::pin(async move {
+        let mut watched = Watched::default();
+        start.send_to_all(&names, &rules, &mut watched).await;
+        names.retain(|name| !watched.unwatched.contains_key(name));
+        // An incomplete watch proves nothing, so the user need not wait for its end.
+        if watched.unwatched.is_empty() {
+            sleep_while_open(clock.sleep(duration), &mut sender).await;
+        }
+        finish.send_to_all(&names, &rules, &mut watched).await;
+        // Sending fails only if the client has disconnected.
+        drop(sender.send(watched));
+    }));
+    Ok(receiver)
+}

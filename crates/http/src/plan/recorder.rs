@@ -1,0 +1,209 @@
+//! Examines every request of one node during a watch, and adds the result to a summary.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::namespace::Namespaces;
+use quorate_api::scope::{CrossSlot, FullScope, is_divided};
+use quorate_api::traffic::{Observed, Observer, Origin, ScriptRun};
+use tokio::sync::oneshot;
+
+use super::labels::Labels;
+use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
+use super::summary::{CALLERS_MAX, ClientInfo, EXAMPLES_MAX, Example, Summary};
+
+const SHOWN_BYTES_MAX: usize = 96;
+const SHOWN_COMMANDS_MAX: usize = 6;
+/// The number of connections whose last write is remembered.
+const PIPELINES_MAX: usize = 4096;
+
+/// The details of other clients that the watching user may see, as for MONITOR.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Visibility {
+    pub(super) clients: bool,
+    pub(super) users: bool,
+}
+
+#[derive(Debug)]
+struct LastWrite {
+    current: FullScope,
+    future: FullScope,
+    key: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Recorder {
+    rules: Rules,
+    labels: Labels,
+    spread_caches: Namespaces,
+    visibility: Visibility,
+    last_writes: BTreeMap<u64, LastWrite>,
+    pub(super) summary: Summary,
+    /// Dropping the recorder ends the task that would remove an abandoned recorder.
+    pub(super) expiry_guard: Option<oneshot::Receiver<()>>,
+}
+
+fn printable(bytes: &[u8]) -> String {
+    let (shown, rest) = bytes.split_at(bytes.len().min(SHOWN_BYTES_MAX));
+    format!("{}{}", shown.escape_ascii(), if rest.is_empty() { "" } else { "..." })
+}
+
+fn describe_access(&(usage, db, bytes): &Access<'_>) -> String {
+    let text = match usage {
+        Usage::Key => format!("\"{}\"", printable(bytes)),
+        Usage::Pattern => format!("the pattern \"{}*\"", printable(bytes)),
+        Usage::NoKeys => "no declared keys".to_owned(),
+    };
+    if db == 0 { text } else { format!("{text} in database {db}") }
+}
+
+/// Describes the first access, and an access that conflicts with the first in `table`.
+fn conflicting_keys(table: &Namespaces, accesses: &[Access<'_>]) -> Vec<String> {
+    let scope = |&(usage, db, bytes): &Access<'_>| match usage {
+        Usage::Key => Some(table.scope_of_key(db, bytes)),
+        Usage::Pattern => table.scope_under(db, bytes),
+        Usage::NoKeys => Some(table.scope_without_keys(db)),
+    };
+    let Some((first, rest)) = accesses.split_first() else { return Vec::new() };
+    let own = scope(first);
+    let other = rest.iter().find(|access| scope(access) != own);
+    [first].into_iter().chain(other).map(describe_access).collect()
+}
+
+fn describe_command(request: Observed<'_>) -> String {
+    let names = BTreeSet::from_iter(calls(request).map(|call| CrossSlot::name_of(call.spec.id)));
+    let names = Vec::from_iter(names.into_iter().take(SHOWN_COMMANDS_MAX)).join(", ");
+    match request {
+        Observed::Command(..) => names,
+        Observed::Transaction(..) => format!("MULTI ({names})"),
+        Observed::ScriptCall(script, ..) => format!("{} ({names})", printable(script.as_bytes())),
+    }
+}
+
+fn is_write(request: Observed<'_>) -> bool {
+    calls(request).any(|call| call.spec.asked_for(call.args).is_write())
+}
+
+impl Observer for Recorder {
+    fn observe(&mut self, request: Observed<'_>) {
+        if self.rules.already_fails(request) {
+            return;
+        }
+        let accesses = accesses(request);
+        let mut client = None;
+        if let Observed::Command(origin, _) | Observed::Transaction(origin, _) = request {
+            let sender = self.describe_client(origin);
+            self.record_callers(request, &sender);
+            self.check_order(origin, request, &accesses);
+            client = Some(sender);
+        }
+        self.count(request, &accesses, client.as_ref());
+        if self.summary.broken.len() < EXAMPLES_MAX
+            && self.rules.breaks(&self.rules.future, request)
+        {
+            let command = describe_command(request);
+            let kind = match request {
+                Observed::ScriptCall(_, run, _) => self.kind_of_script(run),
+                _ => command.clone(),
+            };
+            let keys = conflicting_keys(&self.rules.future, &accesses);
+            self.summary.broken.entry(kind).or_insert(Example { client, command, keys });
+        }
+    }
+}
+
+impl Recorder {
+    pub(super) fn new(rules: Rules, visibility: Visibility) -> Self {
+        Self {
+            labels: rules.labels(),
+            spread_caches: rules.spread_caches(),
+            rules,
+            visibility,
+            last_writes: BTreeMap::new(),
+            summary: Summary::default(),
+            expiry_guard: None,
+        }
+    }
+
+    fn describe_client(&self, mut origin: Origin<'_>) -> ClientInfo {
+        if !self.visibility.clients {
+            origin = Origin { addr: "?:0", name: "", library: "", ..origin };
+        }
+        ClientInfo {
+            addr: printable(origin.addr.as_bytes()),
+            name: printable(origin.name.as_bytes()),
+            user: if self.visibility.users { printable(origin.user) } else { String::new() },
+            library: printable(origin.library.as_bytes()),
+        }
+    }
+
+    /// Returns a name that the client's node and the script's node compute alike.
+    fn kind_of_script(&self, run: &ScriptRun) -> String {
+        let namespace = scope_of_run(&self.rules.future, run).namespace;
+        format!("{:x}/{}/{namespace}", run.fingerprint, run.db)
+    }
+
+    fn record_callers(&mut self, request: Observed<'_>, client: &ClientInfo) {
+        for call in calls(request).filter(is_script) {
+            if self.summary.callers.len() < CALLERS_MAX {
+                let kind = self.kind_of_script(&ScriptRun::of(call.db, call.spec, call.args));
+                self.summary.callers.entry(kind).or_insert_with(|| client.clone());
+            }
+        }
+    }
+
+    /// Updates the rows of the request's keys, and joins the rows if they must share a shard.
+    fn count(&mut self, request: Observed<'_>, all: &[Access<'_>], client: Option<&ClientInfo>) {
+        let is_split_up = matches!(request, Observed::Command(_, call) if is_divided(call.spec.id));
+        let uses_cache = all.iter().any(|(_, db, bytes)| self.rules.caches.contains(*db, bytes));
+        let mut obstacle = None;
+        if uses_cache && self.rules.breaks(&self.spread_caches, request) {
+            let keys = conflicting_keys(&self.spread_caches, all).join(" and ");
+            obstacle = Some(format!("{} with {keys}", describe_command(request)));
+        }
+        let mut groups = BTreeSet::new();
+        for &(usage, db, bytes) in all {
+            let row = self.summary.bounded_row(&self.labels, self.labels.of_key(db, bytes));
+            row.is_searched |= usage == Usage::Pattern;
+            row.has_scripts |= matches!(request, Observed::ScriptCall(..));
+            if row.prevents_spreading.is_none() {
+                row.prevents_spreading.clone_from(&obstacle);
+            }
+            let is_first_in_group = groups.insert(row.group) && (is_split_up || groups.len() == 1);
+            if is_first_in_group && let Some(client) = client {
+                row.requests += 1;
+                row.writes += u64::from(is_write(request));
+                client.add_to(&mut row.clients);
+            }
+        }
+        if !is_split_up {
+            self.summary.join(&groups);
+        }
+    }
+
+    /// Looks for consecutive pipelined writes that are ordered now, but not after the split.
+    fn check_order(&mut self, origin: Origin<'_>, request: Observed<'_>, all: &[Access<'_>]) {
+        if !origin.is_pipelined {
+            self.last_writes.remove(&origin.id);
+        }
+        let Some(first) = all.first() else { return };
+        if self.summary.reordered.is_some() || !is_write(request) {
+            return;
+        }
+        let current = self.rules.current.scope_of_key(first.1, first.2);
+        let future = self.rules.future.scope_of_key(first.1, first.2);
+        let write = LastWrite { current, future, key: describe_access(first) };
+        if let Some(last) = self.last_writes.insert(origin.id, write)
+            && last.current == current
+            && last.future != future
+        {
+            self.summary.reordered = Some(Example {
+                client: Some(self.describe_client(origin)),
+                command: "pipelined writes".to_owned(),
+                keys: vec![last.key, describe_access(first)],
+            });
+        }
+        if self.last_writes.len() > PIPELINES_MAX {
+            self.last_writes.pop_first();
+        }
+    }
+}

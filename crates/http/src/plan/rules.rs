@@ -1,0 +1,164 @@
+//! Applies the router's rules to an observed request, for namespaces that do not exist yet.
+
+use quorate_api::namespace::{NamespaceId, Namespaces};
+use quorate_api::prefix::{Prefix, PrefixSet};
+use quorate_api::scope::{FullScope, Need, is_divided, named_keys, searched_prefixes};
+use quorate_api::shards::ShardMap;
+use quorate_api::traffic::{Observed, ScriptRun};
+use quorate_api::{Call, CommandId as Id, OwnedCall};
+
+use super::labels::Labels;
+
+/// The layouts that a watch compares.
+#[derive(Clone, Debug)]
+pub(super) struct Rules {
+    pub(super) is_sharded: bool,
+    /// [`Namespaces::whole`] if the cluster is unsharded.
+    pub(super) current: Namespaces,
+    pub(super) future: Namespaces,
+    pub(super) caches: PrefixSet,
+}
+
+impl Rules {
+    /// Returns rules that find only the requests that any first split would break.
+    pub(super) fn new(map: &ShardMap, caches: PrefixSet) -> Self {
+        let is_sharded = map.count() > 0;
+        let current =
+            if is_sharded { Namespaces::clone(map.namespaces()) } else { Namespaces::whole() };
+        Self { is_sharded, future: current.clone(), current, caches }
+    }
+
+    /// Makes `prefixes` a future namespace, unless they already are one, and returns its number.
+    pub(super) fn separate(&mut self, prefixes: &[Prefix]) -> Result<NamespaceId, String> {
+        if let Some(namespace) = self.future.find(prefixes) {
+            return Ok(namespace);
+        }
+        let highest = self.future.prefixes().iter().map(|(_, id)| id).max().unwrap_or_default();
+        let namespace = NamespaceId::new(u16::from(highest.number()) + 1)
+            .ok_or("the cluster already has the maximum number of shards")?;
+        self.future = self.future.with_namespace(namespace, prefixes)?;
+        Ok(namespace)
+    }
+
+    pub(super) fn labels(&self) -> Labels {
+        Labels::new(&self.current, &self.caches)
+    }
+
+    /// Returns a layout in which all caches form one spread namespace.
+    pub(super) fn spread_caches(&self) -> Namespaces {
+        let namespace = NamespaceId::new(2).expect("a cluster can have two shards");
+        let prefixes = Vec::from_iter(self.caches.iter().map(|(prefix, ())| prefix.clone()));
+        let table = Namespaces::whole().with_namespace(namespace, &prefixes);
+        table.expect("both tables have the same limit").with_spread(namespace)
+    }
+
+    /// Returns true if `request` fails even without a further split.
+    pub(super) fn already_fails(&self, request: Observed<'_>) -> bool {
+        // A replica reports only the calls that it has admitted.
+        let is_admitted = matches!(request, Observed::ScriptCall(..));
+        self.is_sharded && !is_admitted && self.refuses(&self.current, request)
+    }
+
+    /// Returns true if changing the layout to `table` can break `request`.
+    pub(super) fn breaks(&self, table: &Namespaces, request: Observed<'_>) -> bool {
+        self.refuses(table, request)
+            || (displaces_script(table, request) && !displaces_script(&self.current, request))
+    }
+
+    fn refuses(&self, table: &Namespaces, request: Observed<'_>) -> bool {
+        match request {
+            Observed::Command(_, call) => match table.need(call.db, call.spec, call.args) {
+                Ok(Need::SeveralSlots) => {
+                    !is_divided(call.spec.id) && !table.divides_cache_write(&self.caches, &call)
+                }
+                need => need.is_err(),
+            },
+            Observed::Transaction(_, transaction) => {
+                table.scope_of_transaction(transaction).is_err()
+                    && !table.divides_cache_transaction(&self.caches, transaction)
+            }
+            Observed::ScriptCall(_, run, Call { db, spec, args, .. }) => {
+                table.admit_call(scope_of_run(table, run), db, spec, args).is_err()
+            }
+        }
+    }
+}
+
+pub(super) fn scope_of_run(table: &Namespaces, run: &ScriptRun) -> FullScope {
+    match &run.key {
+        Some(key) => table.scope_of_key(run.db, key),
+        None => table.scope_without_keys(run.db),
+    }
+}
+
+/// Returns true if a transaction takes a script without keys out of the scope in which the script
+/// would run alone. The script's calls are judged in that scope, so they prove nothing then.
+fn displaces_script(table: &Namespaces, request: Observed<'_>) -> bool {
+    let Observed::Transaction(_, transaction) = request else { return false };
+    let mut scripts = calls(request).filter(is_script_without_keys).peekable();
+    scripts.peek().is_some()
+        && table
+            .scope_of_transaction(transaction)
+            .is_ok_and(|scope| scripts.any(|call| table.scope_without_keys(call.db) != scope))
+}
+
+pub(super) fn is_script(call: &Call<'_>) -> bool {
+    let id = call.spec.id;
+    matches!(id, Id::Eval | Id::EvalRo | Id::Evalsha | Id::EvalshaRo | Id::Fcall | Id::FcallRo)
+}
+
+fn is_script_without_keys(call: &Call<'_>) -> bool {
+    is_script(call) && named_keys(call.db, call.spec, call.args).is_empty()
+}
+
+/// Returns the commands of `request`.
+pub(super) fn calls(request: Observed<'_>) -> impl Iterator<Item = Call<'_>> {
+    let (single, queued): (_, &[OwnedCall]) = match request {
+        Observed::Command(_, call) | Observed::ScriptCall(_, _, call) => (Some(call), &[]),
+        Observed::Transaction(_, transaction) => (None, transaction.calls.as_slice()),
+    };
+    single.into_iter().chain(queued.iter().map(OwnedCall::as_call))
+}
+
+/// How a request depends on some bytes of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    Key,
+    /// The request can access any key that starts with the bytes.
+    Pattern,
+    /// A script without keys runs in the namespace of the empty prefix.
+    NoKeys,
+}
+
+/// A usage, a database, and a key or prefix.
+pub(super) type Access<'a> = (Usage, u8, &'a [u8]);
+
+/// Returns everything that determines the scope of `request`.
+pub(super) fn accesses(request: Observed<'_>) -> Vec<Access<'_>> {
+    let mut all: Vec<Access<'_>> = Vec::new();
+    match request {
+        Observed::Command(..) => {}
+        Observed::Transaction(_, transaction) => {
+            all.extend(transaction.watches.iter().map(|it| (Usage::Key, it.db, &*it.key)));
+        }
+        Observed::ScriptCall(_, run, _) => {
+            let usage = if run.key.is_some() { Usage::Key } else { Usage::NoKeys };
+            all.push((usage, run.db, run.key.as_deref().unwrap_or_default()));
+        }
+    }
+    for call in calls(request) {
+        let keys = named_keys(call.db, call.spec, call.args);
+        if keys.is_empty() && is_script(&call) {
+            all.push((Usage::NoKeys, call.db, b"".as_slice()));
+        }
+        // The router sends a top-level SCAN, KEYS or FLUSHDB to every shard that is involved.
+        let is_top_level = matches!(request, Observed::Command(..));
+        if is_top_level && keys.is_empty() && call.spec.id != Id::Swapdb {
+            continue;
+        }
+        all.extend(keys.into_iter().map(|(db, key)| (Usage::Key, db, key)));
+        let patterns = searched_prefixes(call.db, call.spec, call.args);
+        all.extend(patterns.into_iter().map(|(db, start)| (Usage::Pattern, db, start)));
+    }
+    all
+}

@@ -1,0 +1,185 @@
+//! Holds the bounded summary of the traffic that one node, or the whole cluster, has seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::labels::{Label, Labels, covers};
+
+/// Beyond this number of rows, only databases and configured prefixes get a new row.
+const ROWS_MAX: usize = 1024;
+/// A prefix with more children, such as `user:` in `user:NAME:`, counts the rest in its own row.
+const CHILDREN_MAX: usize = 64;
+pub(super) const CLIENTS_MAX: usize = 8;
+pub(super) const EXAMPLES_MAX: usize = 16;
+pub(super) const CALLERS_MAX: usize = 1024;
+
+/// A client. All fields are printable ASCII.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(super) struct ClientInfo {
+    pub(super) addr: String,
+    pub(super) name: String,
+    pub(super) user: String,
+    pub(super) library: String,
+}
+
+impl ClientInfo {
+    /// Omits the port, so that the connections of one pool count as one client.
+    fn identity(&self) -> [&str; 4] {
+        let host = self.addr.rsplit_once(':').map_or(self.addr.as_str(), |(host, _)| host);
+        [host, &self.name, &self.user, &self.library]
+    }
+
+    pub(super) fn add_to(&self, clients: &mut Vec<Self>) {
+        if clients.len() < CLIENTS_MAX && clients.iter().all(|it| it.identity() != self.identity())
+        {
+            clients.push(self.clone());
+        }
+    }
+}
+
+impl fmt::Display for ClientInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.addr)?;
+        let fields = [("name", &self.name), ("user", &self.user), ("library", &self.library)];
+        for (field, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
+            write!(f, " {field}={value}")?;
+        }
+        Ok(())
+    }
+}
+
+/// A request that a split would affect. All text is printable ASCII.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(super) struct Example {
+    pub(super) client: Option<ClientInfo>,
+    pub(super) command: String,
+    pub(super) keys: Vec<String>,
+}
+
+impl fmt::Display for Example {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.client {
+            Some(client) => write!(f, "client {client} sent {}", self.command)?,
+            None => write!(f, "an unknown client sent {}", self.command)?,
+        }
+        if self.keys.is_empty() { Ok(()) } else { write!(f, " with {}", self.keys.join(" and ")) }
+    }
+}
+
+/// The traffic of one label.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(super) struct Row {
+    pub(super) label: Label,
+    /// Rows whose keys were used together have the same number.
+    pub(super) group: usize,
+    pub(super) requests: u64,
+    pub(super) writes: u64,
+    pub(super) clients: Vec<ClientInfo>,
+    pub(super) has_scripts: bool,
+    /// True if a request needs all keys under the label in one shard, like KEYS in a script.
+    pub(super) is_searched: bool,
+    /// A request that would fail if this cache were spread by hash slots.
+    pub(super) prevents_spreading: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(super) struct Summary {
+    /// Sorted by label.
+    pub(super) rows: Vec<Row>,
+    pub(super) has_overflowed: bool,
+    /// One example of each kind of request that would fail.
+    pub(super) broken: BTreeMap<String, Example>,
+    /// A client of each script, under the key that the script would have in `broken`.
+    pub(super) callers: BTreeMap<String, ClientInfo>,
+    /// Two pipelined writes that would lose their order.
+    pub(super) reordered: Option<Example>,
+}
+
+impl Summary {
+    fn position(&self, label: &Label) -> Result<usize, usize> {
+        self.rows.binary_search_by(|row| row.label.cmp(label))
+    }
+
+    /// Returns the row of `label`, and creates the row regardless of any limit.
+    pub(super) fn row(&mut self, label: &Label) -> &mut Row {
+        let at = self.position(label).unwrap_or_else(|at| {
+            let row = Row { label: label.clone(), group: self.rows.len(), ..Row::default() };
+            self.rows.insert(at, row);
+            at
+        });
+        self.rows.get_mut(at).expect("the row was found or inserted")
+    }
+
+    /// Returns the row of `label`, or of a shorter label if there is no room.
+    pub(super) fn bounded_row(&mut self, labels: &Labels, mut label: Label) -> &mut Row {
+        while self.position(&label).is_err()
+            && let Some(parent) = labels.parent(&label)
+        {
+            let (Ok(first) | Err(first)) = self.position(&parent);
+            let last_child = self.rows.get(first + CHILDREN_MAX);
+            let is_crowded = last_child.is_some_and(|row| covers(&parent, &row.label));
+            if self.rows.len() >= ROWS_MAX {
+                self.has_overflowed = true;
+            } else if parent.1.is_empty() || !is_crowded {
+                break;
+            }
+            label = parent;
+        }
+        self.row(&label)
+    }
+
+    /// Merges `groups` into one group.
+    pub(super) fn join(&mut self, groups: &BTreeSet<usize>) {
+        if groups.len() > 1
+            && let Some(first) = groups.first()
+        {
+            for row in self.rows.iter_mut().filter(|row| groups.contains(&row.group)) {
+                row.group = *first;
+            }
+        }
+    }
+
+    /// Returns the rows of each group.
+    pub(super) fn groups(&self) -> Vec<Vec<&Row>> {
+        let mut groups = BTreeMap::<usize, Vec<&Row>>::new();
+        for row in &self.rows {
+            groups.entry(row.group).or_default().push(row);
+        }
+        groups.into_values().collect()
+    }
+
+    /// Adds the summary of another node.
+    pub(super) fn merge(&mut self, labels: &Labels, other: Self) {
+        for rows in other.groups() {
+            let mut groups = BTreeSet::new();
+            for from in rows {
+                let row = self.bounded_row(labels, from.label.clone());
+                row.requests += from.requests;
+                row.writes += from.writes;
+                row.has_scripts |= from.has_scripts;
+                row.is_searched |= from.is_searched;
+                if row.prevents_spreading.is_none() {
+                    row.prevents_spreading.clone_from(&from.prevents_spreading);
+                }
+                from.clients.iter().for_each(|client| client.add_to(&mut row.clients));
+                groups.insert(row.group);
+            }
+            self.join(&groups);
+        }
+        self.has_overflowed |= other.has_overflowed;
+        self.broken.extend(other.broken);
+        self.callers.extend(other.callers);
+        self.reordered = self.reordered.take().or(other.reordered);
+    }
+
+    /// Returns the requests that would fail. A script gets its client from the client's node.
+    pub(super) fn broken_requests(&self) -> Vec<Example> {
+        let complete = |(kind, example): (&String, &Example)| Example {
+            client: example.client.as_ref().or_else(|| self.callers.get(kind)).cloned(),
+            ..example.clone()
+        };
+        self.broken.iter().take(EXAMPLES_MAX).map(complete).collect()
+    }
+}

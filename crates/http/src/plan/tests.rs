@@ -1,0 +1,155 @@
+//! Tests plans and checks with the requests of typical applications.
+
+use quorate_api::prefix::{Prefix, PrefixSet};
+use quorate_api::shards::ShardMap;
+use quorate_api::traffic::{Observed, Observer as _, Origin, ScriptRun};
+use quorate_api::{OwnedCall, Transaction, Watch};
+
+use super::proposals::propose;
+use super::recorder::{Recorder, Visibility};
+use super::rules::Rules;
+use super::summary::Summary;
+
+const ALL: Visibility = Visibility { clients: true, users: true };
+
+/// Parses a command, which may start with a database, as in `3/GET a`.
+fn call(line: &str) -> OwnedCall {
+    let (db, words) = line.split_once('/').unwrap_or(("0", line));
+    OwnedCall { db: db.parse().unwrap(), ..OwnedCall::new(words.split(' ')).unwrap() }
+}
+
+/// Sends `lines` in a pipeline. `A; B` is a transaction, and `A -> B` is a script that calls `B` on
+/// another node.
+fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
+    let [mut front, mut leader] = [(); 2].map(|()| Recorder::new(rules.clone(), visibility));
+    let origin =
+        Origin { id: 1, addr: "h:1", name: "web", user: b"ann", library: "py", is_pipelined: true };
+    for line in lines {
+        if let Some((script, inner)) = line.split_once(" -> ") {
+            let script = call(script);
+            let run = ScriptRun::of(script.db, script.spec, script.args.as_args());
+            front.observe(Observed::Command(origin, script.as_call()));
+            leader.observe(Observed::ScriptCall("script x", &run, call(inner).as_call()));
+        } else if line.contains("; ") {
+            let mut transaction = Transaction::default();
+            for part in line.split("; ") {
+                match part.strip_prefix("WATCH ").map(|key| key.to_owned().into()) {
+                    Some(key) => {
+                        transaction.watches.push(Watch { db: 0, key, revision: 0, seen: 0 });
+                    }
+                    None => transaction.calls.push(call(part)),
+                }
+            }
+            front.observe(Observed::Transaction(origin, &transaction));
+        } else {
+            front.observe(Observed::Command(origin, call(line).as_call()));
+        }
+    }
+    let sent = serde_json::to_vec(&leader.summary).unwrap();
+    front.summary.merge(&rules.labels(), serde_json::from_slice(&sent).unwrap());
+    front.summary
+}
+
+fn rules(map: &ShardMap) -> Rules {
+    let caches = ["cache:", "app:cache:"].map(|text| (Prefix::new(0, text).unwrap(), ()));
+    Rules::new(map, PrefixSet::new(caches).unwrap())
+}
+
+fn plan_for(map: &ShardMap, lines: &[&str]) -> String {
+    let rules = rules(map);
+    let groups = propose(&mut watch(&rules, ALL, lines), &rules.labels(), map);
+    let commands = Vec::from_iter(groups.into_iter().filter_map(|group| group.command));
+    commands.join(", ").replace("quorate shard ", "")
+}
+
+fn plan(lines: &[&str]) -> String {
+    plan_for(&ShardMap::default(), lines)
+}
+
+fn check(visibility: Visibility, lines: &[&str]) -> Summary {
+    let mut rules = rules(&ShardMap::default());
+    rules.separate(&[Prefix::new(0, "a:").unwrap()]).unwrap();
+    watch(&rules, visibility, lines)
+}
+
+#[test]
+fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first() {
+    let mail = "EVAL s 1 bull:mail: -> GET bull:mail:7:lock";
+    assert_eq!(
+        plan(&["EVAL s 1 bull:sms:wait -> GET bull:sms:1", mail, mail]),
+        "split --prefix bull:mail:, split --prefix bull:sms:"
+    );
+    assert_eq!(plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]), "split --prefix rq:");
+    assert_eq!(plan(&["GET rq:worker:w"]), "split --prefix rq:");
+    assert_eq!(plan(&["GET :1:page", "GET :1:views:home"]), "split --prefix :1:");
+    assert_eq!(plan(&["3/GET queues", "3/GET queue:default", "GET x"]), "split --database 3");
+}
+
+#[test]
+fn only_requests_that_need_one_shard_join_prefixes() {
+    let divided = ["MGET a:1 b:1", "DEL a:1 b:1", "SCAN 0", "FLUSHDB"];
+    assert_eq!(plan(&divided), "split --prefix a:, split --prefix b:");
+    for line in ["RENAME a:1 b:1", "WATCH a:1; GET b:1", "EVAL s 1 a:1 -> KEYS b:*"] {
+        assert_eq!(plan(&[line]), "split --prefix a: --prefix b:", "{line}");
+    }
+    assert_eq!(plan(&["SWAPDB 1 2"]), "split --database 1 --database 2");
+    for line in ["EVAL s 0 -> GET a:1", "EVAL s 1 b:1 -> KEYS *", "GET a:1; EVAL s 0"] {
+        assert_eq!(plan(&["GET a:1", line]), "", "{line}");
+    }
+    assert_eq!(plan(&["GET app:1", "RENAME app:cache:1 plain"]), "");
+}
+
+#[test]
+fn a_cache_is_spread_only_if_its_requests_permit_that() {
+    let django = "MSET cache:1:a 1 cache:1:b 2; EXPIRE cache:1:a 9";
+    assert_eq!(plan(&[django]), "grow 4 --prefix cache:");
+    assert_eq!(plan(&[django, "RENAME cache:a cache:b"]), "split --prefix cache:");
+}
+
+#[test]
+fn keys_that_are_already_spread_get_no_command() {
+    assert_eq!(plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]), "split --database 2");
+}
+
+#[test]
+fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
+    for (pattern, expected) in [
+        ("GET session:#", "split --prefix session:, split --database 1"),
+        ("GET user:u#:name", "split --prefix user:, split --database 1"),
+        ("GET t#:name", "split --database 1"),
+    ] {
+        let lines = Vec::from_iter((0..1100).map(|n| pattern.replace('#', &n.to_string())));
+        let lines = Vec::from_iter(lines.iter().map(String::as_str).chain(["1/GET a"]));
+        assert_eq!(plan(&lines), expected);
+    }
+}
+
+#[test]
+fn prefixes_stay_text_in_a_shell() {
+    assert_eq!(plan(&["GET -$a'b:1", "GET \x1b\n:1"]), r"split --prefix='-$a'\''b:'");
+}
+
+#[test]
+fn a_broken_script_names_its_client_on_another_node_if_the_user_may_see_clients() {
+    let hidden = Visibility { clients: false, users: false };
+    for (visibility, client) in [(ALL, "h:1 name=web user=ann library=py"), (hidden, "?:0")] {
+        let broken = check(visibility, &["MGET a:1 b", "EVAL s 1 a:1 -> GET b"]).broken_requests();
+        assert_eq!(
+            Vec::from_iter(broken.iter().map(ToString::to_string)),
+            [format!(r#"client {client} sent script x (GET) with "a:1" and "b""#)]
+        );
+    }
+}
+
+#[test]
+fn flushall_in_a_transaction_prevents_only_the_first_split() {
+    for (map, count) in [(ShardMap::default(), 1), (ShardMap::even(2), 0)] {
+        assert_eq!(watch(&rules(&map), ALL, &["FLUSHALL; SET a 1"]).broken.len(), count);
+    }
+}
+
+#[test]
+fn pipelined_writes_across_the_new_boundary_are_reported() {
+    assert!(check(ALL, &["SET a:1 1", "GET b", "SET a:2 1"]).reordered.is_none());
+    assert!(check(ALL, &["SET a:1 1", "SET b 1"]).reordered.is_some());
+}

@@ -1,0 +1,66 @@
+//! Tests changes of the cache list, and how the list limits eviction.
+
+use super::*;
+use crate::testing::{Play, audit, hex, records};
+
+fn count(play: &mut Play) {
+    while play.keyspace.has_split_work() {
+        play.entry(|keyspace| keyspace.housekeep(0, 500).unwrap());
+    }
+}
+
+#[test]
+fn changes_accumulate_and_only_a_forced_removal_empties_the_list() {
+    let mut play = Play::in_format(5);
+    play.run("CACHE.ADD 3 \"\"");
+    play.run("CACHE.ADD 0 c: 0 c:");
+    play.say("SET c:1 v");
+    let too_many: String = (1..PREFIXES_MAX).map(|number| format!(" 0 {number}")).collect();
+    for wrong in ["ADD 16 a", "ADD 0 a 0", "REMOVE SAFE 0 c: 3 \"\"", &format!("ADD{too_many}")] {
+        assert!(play.run(&format!("CACHE.{wrong}")).is_error(), "{wrong}");
+    }
+    assert_eq!(play.run("CACHE.LIST"), Reply::bulk(b"\0\x02c:\x03\0"));
+    let record = play.keyspace.store.system.databases.get().encode();
+    assert_eq!(hex(&record[452..]), format!("20000000000100{:016x}{:016x}", 1, 0));
+
+    assert_eq!(play.run("CACHE.REMOVE SAFE 0 c: 0 unlisted"), Reply::bulk(b"\x03\0"));
+    play.run("CACHE.REMOVE FORCE 3 \"\"");
+    assert!(records(play.keyspace.engine(), b"\x01\x2f").is_empty());
+    assert_eq!(play.keyspace.store.system.databases.get().encode().len(), 452);
+}
+
+#[test]
+fn evict_spares_a_key_that_has_left_the_cache_list() {
+    let mut play = Play::in_format(5);
+    play.say("EVICTION.SET maxmemory-policy allkeys-lru");
+    play.say("MSET a:1 v b:1 v job v");
+    play.run("CACHE.ADD 0 a: 0 b:");
+    assert!(play.keyspace.can_evict(), "writes must not fail while the keys are counted");
+    play.run("CACHE.REMOVE SAFE 0 b:");
+    assert_eq!(play.say(&format!("EVICT {} a:1 b:1 job", u64::MAX)), "1");
+    count(&mut play);
+    assert_eq!((play.keyspace.can_evict(), play.keyspace.cache_share()), (false, (0, 2)));
+    audit(&play.keyspace);
+}
+
+#[test]
+fn every_policy_finds_a_few_cache_keys_among_many_others() {
+    let mut play = Play::in_format(5);
+    // The locks expire first, so `volatile-ttl` must give up its scan of the expiry index.
+    for number in 0..5000 {
+        play.run(&format!("SET lock:{number} v EX 10"));
+    }
+    for number in 0..20 {
+        play.run(&format!("SET cache:{number} v EX 1000"));
+    }
+    play.run("CACHE.ADD 0 cache:");
+    count(&mut play);
+    let orders = ["lru", "lfu", "lrm", "random"].into_iter();
+    let policies = orders.flat_map(|it| [format!("allkeys-{it}"), format!("volatile-{it}")]);
+    for policy in policies.chain(["volatile-ttl".to_owned()]) {
+        assert_eq!(play.say(&format!("EVICTION.SET maxmemory-policy {policy}")), "OK");
+        let victims = play.keyspace.freeze().victims(1000, 1 << 20, 7).unwrap().keys;
+        assert!(!victims.is_empty(), "{policy}");
+        assert!(victims.iter().all(|(_, key)| key.starts_with(b"cache:")), "{policy}");
+    }
+}

@@ -1,0 +1,247 @@
+//! A part is the portion of a client's command or transaction that the router sends to one Raft
+//! group as one request.
+
+use std::rc::Rc;
+
+use quorate_api::Answer;
+use quorate_api::namespace::NamespaceId;
+use quorate_api::scope::{FullScope, Scope};
+use quorate_api::shards::ShardId;
+
+use super::exchange::Response;
+use super::layout::{Layout, NewNamespace};
+use super::routes::UpstreamId;
+
+/// The data that one part of a client's request accesses.
+pub(super) enum PartScope {
+    /// A single scope: one slot, a whole namespace, databases 1 to 15, the root group's data, or
+    /// the slot range of a `SCAN` or of an import transaction.
+    One(FullScope),
+    /// Some keys of a [divided](super::divide) request: the smallest scope that covers the keys,
+    /// and their positions.
+    Keys(FullScope, Vec<usize>),
+    /// All data that the part's shard owns in the given layout.
+    Shard(Rc<Layout>),
+    /// The cluster has no shards yet, so the root group receives the request without a scope.
+    Unscoped { has_keys: bool },
+}
+
+/// Which shard owns a part's keys once the planned namespace exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    /// The keys stay in their shard, which accepts the part before and after the split.
+    Parent,
+    /// The keys move to the new namespace. After the split, the parent rejects the part.
+    Child,
+    /// The parent also rejects this part after the split, but would accept later requests for the
+    /// keys that stay. Those requests must therefore wait for the response.
+    Both,
+}
+
+/// The progress of one part.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Held` | the router sends the part | `Sent` |
+/// | `Held` | the part times out, or can no longer be retried in order | `Answered` |
+/// | `Sent` | the member responds | `Answered` |
+/// | `Sent` | the member rejects the part, or the upstream closes and a retry is safe | `Held` |
+/// | `Answered` | the part modified nothing, and an earlier part for its slots is held | `Held` |
+pub(super) enum State {
+    /// The part waits in the router, for its first attempt or for a retry.
+    Held,
+    /// The part is in flight on this upstream.
+    Sent(UpstreamId),
+    /// The response waits for the front-end to collect it.
+    Answered(Response),
+}
+
+/// One request to one Raft group.
+pub(super) struct Part {
+    pub(super) shard: ShardId,
+    pub(super) target: PartScope,
+    /// The layout from which the part was made, if that layout has namespaces.
+    pub(super) routed_with: Option<Rc<Layout>>,
+    pub(super) side: Side,
+    pub(super) state: State,
+    /// The routing table version when the part was last sent. A rejected part is retried only after
+    /// the version has changed.
+    pub(super) routes_version: u64,
+    /// Upgrades a stale read to a linearizable read. Set after a rejection by a member that may
+    /// merely be lagging.
+    pub(super) forbids_stale_read: bool,
+    /// The part waits for a retry while a later request for the same slots is still in flight.
+    pub(super) is_overtaken: bool,
+}
+
+impl Part {
+    #[inline]
+    fn new(shard: ShardId, target: PartScope) -> Self {
+        Self {
+            shard,
+            target,
+            routed_with: None,
+            side: Side::Parent,
+            state: State::Held,
+            routes_version: 0,
+            forbids_stale_read: false,
+            is_overtaken: false,
+        }
+    }
+
+    /// Creates a part for the data of the root group.
+    pub(super) fn for_root() -> Self {
+        Self::new(ShardId::ROOT, PartScope::One(FullScope::ROOT))
+    }
+
+    /// Creates a part for the root group of a cluster that has no shards yet.
+    pub(super) fn unscoped(has_keys: bool) -> Self {
+        Self::new(ShardId::ROOT, PartScope::Unscoped { has_keys })
+    }
+
+    /// Creates a part for all data of `shard`.
+    pub(super) fn for_shard(layout: &Rc<Layout>, shard: ShardId) -> Self {
+        let mut part = Self::new(shard, PartScope::Shard(Rc::clone(layout)));
+        if layout.has_namespaces {
+            part.qualify(layout, |_| Side::Both);
+        }
+        part
+    }
+
+    /// Creates a part for the group that owns `scope`. `side` is called only if that group is about
+    /// to give a namespace away.
+    #[inline]
+    pub(super) fn for_scope(
+        layout: &Rc<Layout>,
+        scope: FullScope,
+        side: impl FnOnce(&NewNamespace) -> Side,
+    ) -> Self {
+        let mut part = Self::new(layout.map.shard_of_scope(scope), PartScope::One(scope));
+        if layout.has_namespaces {
+            part.qualify(layout, side);
+        }
+        part
+    }
+
+    /// Sets the part's side, and the newest version of its shard for which the part is correct.
+    #[inline]
+    fn qualify(&mut self, layout: &Rc<Layout>, side: impl FnOnce(&NewNamespace) -> Side) {
+        self.routed_with = Some(Rc::clone(layout));
+        let mut version = layout.map.version_of(self.shard);
+        if let Some(new) = &layout.new_namespace
+            && new.parent == self.shard
+        {
+            self.side = side(new);
+            if self.side == Side::Parent {
+                version = new.version;
+            }
+        }
+        if let PartScope::One(scope) = &mut self.target {
+            scope.version = version;
+        }
+    }
+
+    /// Restricts a part from [`Part::for_scope`] to the keys at `positions`.
+    pub(super) fn with_keys(self, positions: Vec<usize>) -> Self {
+        let PartScope::One(scope) = self.target else { unreachable!("the part has one scope") };
+        Self { target: PartScope::Keys(scope, positions), ..self }
+    }
+
+    /// Carries the retry state of an `outdated` part over to this part, which replaces it.
+    pub(super) fn replacing(self, outdated: &Self) -> Self {
+        let &Self { routes_version, forbids_stale_read, .. } = outdated;
+        Self { routes_version, forbids_stale_read, ..self }
+    }
+
+    /// Changes the state from `Held` to `Sent`.
+    #[inline]
+    pub(super) fn mark_sent(&mut self, upstream: UpstreamId, routes_version: u64) {
+        assert!(self.is_held(), "a part that is in flight or complete must not be sent again");
+        self.state = State::Sent(upstream);
+        self.routes_version = routes_version;
+    }
+
+    /// Changes the state from `Sent` to `Held`.
+    pub(super) fn hold_for_retry(&mut self) {
+        assert!(self.upstream().is_some(), "only a part in flight can be rejected");
+        self.state = State::Held;
+    }
+
+    /// Changes the state to `Answered`.
+    #[inline]
+    pub(super) fn complete(&mut self, response: Response) {
+        assert!(self.answer().is_none(), "a part has only one response");
+        self.state = State::Answered(response);
+    }
+
+    /// Changes the state from `Answered` to `Held`, and returns the obsolete response.
+    pub(super) fn revoke_response(&mut self) -> Response {
+        let State::Answered(response) = std::mem::replace(&mut self.state, State::Held) else {
+            unreachable!("the part has no response to revoke");
+        };
+        self.allow_same_route();
+        response
+    }
+
+    /// Allows a retry without waiting for the routes to change.
+    pub(super) fn allow_same_route(&mut self) {
+        self.routes_version = 0;
+    }
+
+    /// The upstream on which the part is in flight.
+    pub(super) fn upstream(&self) -> Option<UpstreamId> {
+        if let State::Sent(upstream) = self.state { Some(upstream) } else { None }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        matches!(self.state, State::Held)
+    }
+
+    #[inline]
+    pub(super) fn answer(&self) -> Option<&Answer> {
+        if let State::Answered(response) = &self.state { Some(&response.answer) } else { None }
+    }
+
+    /// Returns the data that a group must own to execute this part, or `None` if the part is sent
+    /// without a scope because the cluster has no shards yet.
+    #[inline]
+    pub(super) fn scope(&self) -> Option<FullScope> {
+        match &self.target {
+            PartScope::One(scope) | PartScope::Keys(scope, _) => Some(*scope),
+            PartScope::Shard(layout) => Some(layout.scope_of(self.shard)),
+            PartScope::Unscoped { .. } => None,
+        }
+    }
+
+    /// Returns the namespace of the part's shard.
+    pub(super) fn namespace(&self) -> NamespaceId {
+        self.scope().map_or(NamespaceId::DEFAULT, |scope| scope.namespace)
+    }
+
+    /// Returns whether the part was routed with the current and planned namespaces of `layout`.
+    #[inline]
+    pub(super) fn has_namespaces_of(&self, layout: &Layout) -> bool {
+        match &self.routed_with {
+            None => !layout.has_namespaces,
+            Some(original) => original.has_same_namespaces(layout),
+        }
+    }
+
+    /// Returns whether the part's target group, slots and version are still valid under `layout`.
+    #[inline]
+    pub(super) fn is_valid_in(&self, layout: &Layout) -> bool {
+        match &self.target {
+            PartScope::One(full) | PartScope::Keys(full, _) => {
+                (self.has_namespaces_of(layout) || full.scope == Scope::Root)
+                    && layout.map.shard_of_scope(*full) == self.shard
+                    && !matches!(full.scope, Scope::Slots { first, last }
+                        if first != last && layout.range_at(full.namespace, first).last < last)
+            }
+            PartScope::Shard(original) => {
+                self.has_namespaces_of(layout)
+                    && original.map.slots(self.shard) == layout.map.slots(self.shard)
+            }
+            PartScope::Unscoped { .. } => !layout.has_shards(),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+"""Applies the commands of `quorate shard plan` while real job queues and a full cache run with their default settings."""
+
+import collections
+import contextlib
+import os
+import re
+import shlex
+import signal
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from jobs.trial import INSTALLED, install
+from kit import Failed, Node, http_, output_of, until
+
+from .machines import Machines, clock
+
+PROGRAMS = Path(__file__).resolve().with_name("programs")
+# The database of each application, and one of its keys.
+KEYS = {"bullmq": (0, "bull:mail:wait"), "rq": (0, "rq:queue:default"), "celery": (1, "celery"), "sidekiq": (2, "queue:default"),
+        "django": (0, ":1:page:1")}
+RAILS_DATABASE = 3
+MAX_MEMORY = "32mb"
+# At least as many of Django's pages as fit into that memory.
+PAGES_MAX = 4200
+# With default settings, these workers drop a job if their connection breaks while they fetch the job, also with Redis.
+UNRELIABLE_WORKERS = ["rq", "celery", "sidekiq"]
+SPLIT_STEPS = ["planned", "copying", "forking", "cleaning"]
+# A split continues while its victim restarts, so this limit leaves the later steps of later splits a chance.
+KILLS_PER_STEP = 2
+# BullMQ needs up to 90 seconds to retry the job of a disconnected worker.
+JOB_SECONDS_MAX = 180
+ANY_ERROR = re.compile("ERROR|Error|Traceback|CROSSSLOT")
+ERROR_DESPITE_KILLS = re.compile("CROSSSLOT|CrossSlot|OOM|OutOfMemory|AssertionError")
+
+
+class Application:
+    """The processes of one application. They print `sent N` for an acknowledged job, and `done N` for an executed job."""
+
+    def __init__(self, name: str, node: Node) -> None:
+        self.name = name
+        self.url = f"redis://{node.addr}/{KEYS[name][0]}"
+        self.processes: dict[str, subprocess.Popen[str]] = {}
+        self.jobs: dict[str, set[str]] = {"sent": set(), "done": set()}
+        self.output: list[str] = []
+        self.command: list[str | Path]
+        if name == "bullmq":
+            self.command = [install("bullmq")[0], PROGRAMS / "bullmq.js"]
+        elif name == "sidekiq":
+            self.command = ["ruby", PROGRAMS / "sidekiq_jobs.rb"]
+        else:
+            self.command = [install("celery")[0], "-B", PROGRAMS / "python_programs.py", name]
+
+    def start(self, role: str) -> subprocess.Popen[str]:
+        variables = {**os.environ, "REDIS_URL": self.url, "PYTHONPATH": str(PROGRAMS), "NODE_PATH": str(INSTALLED / "node" / "node_modules")}
+        process = subprocess.Popen([*self.command, role], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                   text=True, env=variables, start_new_session=True)
+        self.processes[role] = process
+        threading.Thread(target=self.listen, args=[process], daemon=True).start()
+        return process
+
+    def listen(self, process: subprocess.Popen[str]) -> None:
+        for line in process.stdout or []:
+            if event := re.search(r"(sent|done) (\d+)$", line):
+                self.jobs[event[1]].add(event[2])
+            else:
+                self.output.append(f"{clock()} {self.name}: {line.rstrip()}")
+
+    def stop(self, *roles: str) -> None:
+        for role in roles:
+            process = self.processes.pop(role)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+    def await_progress(self, event: str) -> None:
+        before = len(self.jobs[event])
+        until(f"{self.name} has {event} another job", lambda: len(self.jobs[event]) > before)
+
+    def drain(self) -> None:
+        self.stop("producer")
+        until(f"{self.name} executes every acknowledged job", lambda: self.jobs["sent"] <= self.jobs["done"], JOB_SECONDS_MAX)
+
+
+class Trial:
+    def __init__(self, machines: Machines, with_kills: bool) -> None:
+        self.machines = machines
+        self.with_kills = with_kills
+        self.node = machines.members[0]
+        self.applications = {name: Application(name, machines.members[at % 3]) for at, name in enumerate(KEYS)}
+        self.kills: collections.Counter[str] = collections.Counter()
+
+    def quorate(self, *words: str) -> str:
+        print(f"{clock()} quorate {shlex.join(words)}")
+        return output_of(self.machines.binary, *words, "--addr", self.node.addr).decode()
+
+    def run(self) -> None:
+        self.quorate("cache", "add", "--prefix", ":1:")
+        self.node.resp().must("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        self.applications["django"].start("producer")
+        self.hold_lock_while_cache_fills()
+        for name, application in self.applications.items():
+            if name != "django":
+                application.start("worker")
+                application.start("producer")
+            application.await_progress("done")
+        self.apply_plan()
+        for name, application in self.applications.items():
+            application.await_progress("done")
+            application.drain()
+            print(f"{name} has executed all {len(application.jobs['sent'])} acknowledged jobs")
+        self.check_layout()
+        self.check_rails()
+
+    def hold_lock_while_cache_fills(self) -> None:
+        bullmq = self.applications["bullmq"]
+        process = bullmq.start("slow")
+        until("BullMQ locks a job", lambda: bullmq.jobs["sent"])
+        # The disk engine has no memory limit, and so evicts nothing.
+        if "disk" not in self.machines.flags:
+            link = self.machines.leader().resp()
+            evicted = lambda: int(re.findall(rb"\nevicted_keys:(\d+)", link.must("INFO"))[0])
+            until("eviction replaces the entire cache", lambda: evicted() > PAGES_MAX, JOB_SECONDS_MAX)
+        assert process.stdin
+        process.stdin.close()
+        until("BullMQ completes the locked job", lambda: bullmq.jobs["done"])
+        bullmq.stop("slow")
+
+    def apply_plan(self) -> None:
+        plan = self.quorate("shard", "plan", "--watch", "5s")
+        print(plan)
+        # Their jobs accumulate during the kills, so that a missing job can only be the cluster's fault.
+        paused = [self.applications[name] for name in UNRELIABLE_WORKERS if self.with_kills]
+        for application in paused:
+            application.drain()
+            application.stop("worker")
+            application.start("producer")
+        for line in plan.splitlines():
+            if line.strip().startswith("quorate shard "):
+                words = [*shlex.split(line, comments=True)[1:], "--yes", "--watch", "3s"]
+                if self.with_kills:
+                    self.split_with_kills(words)
+                else:
+                    self.quorate(*words)
+                for application in self.applications.values():
+                    application.await_progress("sent")
+        for application in paused:
+            application.start("worker")
+        if self.with_kills:
+            print("kills:", ", ".join(f"{self.kills[step]} while {step}" for step in SPLIT_STEPS))
+            if not self.kills:
+                raise Failed("no node was killed, because no split was observed")
+
+    def changes(self) -> Any:
+        return http_("GET", self.node.port, "/v1/cluster/shards/changes").json()
+
+    def shards(self) -> Any:
+        return http_("GET", self.node.port, "/v1/cluster/shards").json()["shards"]
+
+    def is_idle(self) -> bool:
+        changes = self.changes()
+        return not changes["split"] and not changes["progress"] and changes["wanted_shards"] == len(changes["slots"])
+
+    def split_with_kills(self, words: list[str]) -> None:
+        kills_before = self.kills.total()
+        with ThreadPoolExecutor(1) as pool:
+            command = pool.submit(self.quorate, *words)
+            while not command.done():
+                changes = self.changes()
+                step = (changes.get("progress") or {}).get("step")
+                if step and self.kills[step] < KILLS_PER_STEP:
+                    self.kill_leader((changes["split"] or {}).get("parent"), step)
+                time.sleep(0.01)
+        if self.kills.total() == kills_before:
+            command.result()
+        elif command.exception():
+            # The cluster must finish an accepted order by itself, which `check_layout` verifies.
+            print(f"    {command.exception()}")
+        until("the splits finish", self.is_idle, JOB_SECONDS_MAX)
+
+    def kill_leader(self, parent: int | None, step: str) -> None:
+        """Kills and restarts the leader of the shard `parent`, or else of the root group."""
+        leaders = [shard["leader"] for shard in self.shards() if shard["shard"] == parent]
+        victim = next((node for node in self.machines.members if node.name in leaders), None) or self.machines.leader()
+        victim.kill()
+        self.kills[step] += 1
+        print(f"    {clock()} killed {victim.name} in the step {step}")
+        victim.start()
+        self.machines.wait()
+
+    def shards_of(self, database: int, key: str) -> list[int]:
+        """Returns the shards of the key's namespace."""
+        def longest_match(shard: Any) -> int:
+            if not shard.get("prefixes"):
+                return -1
+            return max((len(it["prefix"]) for it in shard["prefixes"] if it["database"] == database and key.startswith(it["prefix"])), default=-2)
+
+        shards = self.shards()
+        longest = max(map(longest_match, shards), default=None)
+        return [shard["shard"] for shard in shards if longest_match(shard) == longest]
+
+    def check_layout(self) -> None:
+        layout = {name: self.shards_of(*key) for name, key in KEYS.items()}
+        print(f"shards: {layout}")
+        used = [shard for shards in layout.values() for shard in shards]
+        spread = [name for name, shards in layout.items() if len(shards) > 1]
+        if len(set(used)) < len(used) or spread != ["django"]:
+            raise Failed(f"each queue must have its own shard, and the cache several: {layout}")
+
+    def check_rails(self) -> None:
+        database = ["--database", str(RAILS_DATABASE)]
+        self.quorate("cache", "add", *database)
+        self.quorate("shard", "grow", "2", *database, "--yes", "--watch", "1s")
+        until("Rails' cache has two shards", lambda: len(self.shards_of(RAILS_DATABASE, "views/1")) == 2)
+        output_of("ruby", str(PROGRAMS / "rails_cache.rb"), f"redis://{self.node.addr}/{RAILS_DATABASE}")
+
+
+def separate(binary: str, engine: str, with_kills: bool) -> list[str]:
+    """Runs the test, and returns its faults."""
+    trial = Trial(Machines(binary, "--engine", engine, "--max-memory", MAX_MEMORY), with_kills)
+    faults = []
+    try:
+        trial.run()
+    except Failed as failure:
+        faults.append(str(failure))
+    finally:
+        for application in trial.applications.values():
+            application.stop(*application.processes)
+            Path(trial.machines.folder, f"{application.name}.log").write_text("\n".join(application.output))
+    pattern = ERROR_DESPITE_KILLS if with_kills and not faults else ANY_ERROR
+    for application in trial.applications.values():
+        faults += [line for line in application.output if pattern.search(line)][:10]
+    return faults

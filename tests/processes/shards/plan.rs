@@ -1,0 +1,35 @@
+//! Tests that `quorate shard plan` combines the traffic of all nodes.
+
+use std::thread;
+
+use crate::cluster::Cluster;
+use crate::patience::{LONG, until};
+use crate::quorate::{refused, run};
+
+#[test]
+fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
+    let mut cluster = Cluster::of(3);
+    let followers = cluster.followers();
+    let addr = cluster.addr(followers[0]).to_owned();
+    let args = ["shard", "plan", "--watch", "300ms", "--addr", &addr];
+    until("the plan joins the script's prefixes", LONG, || {
+        let ended = thread::scope(|scope| {
+            let planning = scope.spawn(|| run(&args));
+            while !planning.is_finished() {
+                cluster
+                    .tell(followers[1], &["EVAL", "return redis.call('SET','b:1',1)", "1", "a:1"]);
+            }
+            planning.join().unwrap()
+        });
+        let parts = ["\nquorate shard split --prefix a: --prefix b:\n", "\n  client "];
+        let text = ended.out + &ended.err;
+        if parts.iter().all(|part| text.contains(part)) { Ok(()) } else { Err(text) }
+    });
+
+    cluster.kill(&[followers[1]]);
+    let expected = format!("n{} could not be watched", followers[1] + 1);
+    until("the plan names the unreachable node", LONG, || {
+        let text = refused(&args);
+        if text.contains(&expected) { Ok(()) } else { Err(text) }
+    });
+}
