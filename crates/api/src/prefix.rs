@@ -26,7 +26,7 @@ impl Prefix {
         }
         if bytes.len() > PREFIX_BYTES_MAX {
             return Err(format!(
-                "the prefix has {} bytes, but the limit is {PREFIX_BYTES_MAX}: use a shorter prefix",
+                "the prefix has {} bytes, but the limit is {PREFIX_BYTES_MAX}: shorten the prefix",
                 bytes.len()
             ));
         }

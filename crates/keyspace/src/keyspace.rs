@@ -15,6 +15,7 @@ pub(crate) mod frozen;
 mod limits;
 mod listeners;
 mod memory;
+mod planted;
 mod reads;
 mod system;
 mod versioned;

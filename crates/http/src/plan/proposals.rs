@@ -138,7 +138,7 @@ impl Planner<'_> {
                         separate an application, give it a prefix or another database"
                 .to_owned());
         }
-        let flags = flags(prefixes)?;
+        let flags = flags(prefixes)?.join(" --");
         let total = self.shards + shards - usize::from(existing.is_some());
         if total > SHARDS_MAX {
             return Err(format!("a cluster can have at most {SHARDS_MAX} shards"));
@@ -148,8 +148,8 @@ impl Planner<'_> {
         }
         self.shards = total;
         Ok(match shards {
-            1 => format!("quorate shard split {flags}"),
-            _ => format!("quorate shard grow {shards} {flags}"),
+            1 => format!("quorate shard split --{flags}"),
+            _ => format!("quorate shard grow {shards} --{flags}"),
         })
     }
 
@@ -170,12 +170,12 @@ impl Planner<'_> {
     }
 }
 
-/// Returns the flags that select `prefixes`, quoted for a POSIX shell.
-fn flags(prefixes: &[Prefix]) -> Result<String, String> {
+/// Returns the flags that select `prefixes`, without their dashes and quoted for a POSIX shell.
+fn flags(prefixes: &[Prefix]) -> Result<Vec<String>, String> {
     let databases = BTreeSet::from_iter(prefixes.iter().map(Prefix::db));
-    let mut flags = Vec::from_iter(databases.iter().map(|db| format!("--database {db}")));
+    let mut flags = Vec::from_iter(databases.iter().map(|db| format!("database {db}")));
     if prefixes.iter().all(|prefix| prefix.bytes().is_empty()) {
-        return Ok(flags.join(" "));
+        return Ok(flags);
     }
     if databases.len() > 1 {
         return Err("one command can't name prefixes in several databases".to_owned());
@@ -190,10 +190,10 @@ fn flags(prefixes: &[Prefix]) -> Result<String, String> {
         let text = String::from_utf8_lossy(prefix.bytes());
         let separator = if text.starts_with('-') { '=' } else { ' ' };
         if text.chars().all(|it| it.is_ascii_alphanumeric() || ":_-./".contains(it)) {
-            flags.push(format!("--prefix{separator}{text}"));
+            flags.push(format!("prefix{separator}{text}"));
         } else {
-            flags.push(format!("--prefix{separator}'{}'", text.replace('\'', r"'\''")));
+            flags.push(format!("prefix{separator}'{}'", text.replace('\'', r"'\''")));
         }
     }
-    Ok(flags.join(" "))
+    Ok(flags)
 }

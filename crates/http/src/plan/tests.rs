@@ -59,7 +59,7 @@ fn plan_for(map: &ShardMap, lines: &[&str]) -> String {
     let rules = rules(map);
     let groups = propose(&mut watch(&rules, ALL, lines), &rules.labels(), map);
     let commands = Vec::from_iter(groups.into_iter().filter_map(|group| group.command));
-    commands.join(", ").replace("quorate shard ", "")
+    commands.join(", ")
 }
 
 fn plan(lines: &[&str]) -> String {
@@ -77,22 +77,22 @@ fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first()
     let mail = "EVAL s 1 bull:mail: -> GET bull:mail:7:lock";
     assert_eq!(
         plan(&["EVAL s 1 bull:sms:wait -> GET bull:sms:1", mail, mail]),
-        "split --prefix bull:mail:, split --prefix bull:sms:"
+        "quorate shard split --prefix bull:mail:, quorate shard split --prefix bull:sms:"
     );
-    assert_eq!(plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]), "split --prefix rq:");
-    assert_eq!(plan(&["GET rq:worker:w"]), "split --prefix rq:");
-    assert_eq!(plan(&["GET :1:page", "GET :1:views:home"]), "split --prefix :1:");
-    assert_eq!(plan(&["3/GET queues", "3/GET queue:default", "GET x"]), "split --database 3");
+    assert_eq!(plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]), "quorate shard split --prefix rq:");
+    assert_eq!(plan(&["GET rq:worker:w"]), "quorate shard split --prefix rq:");
+    assert_eq!(plan(&["GET :1:page", "GET :1:views:home"]), "quorate shard split --prefix :1:");
+    assert_eq!(plan(&["3/GET queues", "3/GET queue:default", "GET x"]), "quorate shard split --database 3");
 }
 
 #[test]
 fn only_requests_that_need_one_shard_join_prefixes() {
     let divided = ["MGET a:1 b:1", "DEL a:1 b:1", "SCAN 0", "FLUSHDB"];
-    assert_eq!(plan(&divided), "split --prefix a:, split --prefix b:");
+    assert_eq!(plan(&divided), "quorate shard split --prefix a:, quorate shard split --prefix b:");
     for line in ["RENAME a:1 b:1", "WATCH a:1; GET b:1", "EVAL s 1 a:1 -> KEYS b:*"] {
-        assert_eq!(plan(&[line]), "split --prefix a: --prefix b:", "{line}");
+        assert_eq!(plan(&[line]), "quorate shard split --prefix a: --prefix b:", "{line}");
     }
-    assert_eq!(plan(&["SWAPDB 1 2"]), "split --database 1 --database 2");
+    assert_eq!(plan(&["SWAPDB 1 2"]), "quorate shard split --database 1 --database 2");
     for line in ["EVAL s 0 -> GET a:1", "EVAL s 1 b:1 -> KEYS *", "GET a:1; EVAL s 0"] {
         assert_eq!(plan(&["GET a:1", line]), "", "{line}");
     }
@@ -102,21 +102,21 @@ fn only_requests_that_need_one_shard_join_prefixes() {
 #[test]
 fn a_cache_is_spread_only_if_its_requests_permit_that() {
     let django = "MSET cache:1:a 1 cache:1:b 2; EXPIRE cache:1:a 9";
-    assert_eq!(plan(&[django]), "grow 4 --prefix cache:");
-    assert_eq!(plan(&[django, "RENAME cache:a cache:b"]), "split --prefix cache:");
+    assert_eq!(plan(&[django]), "quorate shard grow 4 --prefix cache:");
+    assert_eq!(plan(&[django, "RENAME cache:a cache:b"]), "quorate shard split --prefix cache:");
 }
 
 #[test]
 fn keys_that_are_already_spread_get_no_command() {
-    assert_eq!(plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]), "split --database 2");
+    assert_eq!(plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]), "quorate shard split --database 2");
 }
 
 #[test]
 fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
     for (pattern, expected) in [
-        ("GET session:#", "split --prefix session:, split --database 1"),
-        ("GET user:u#:name", "split --prefix user:, split --database 1"),
-        ("GET t#:name", "split --database 1"),
+        ("GET session:#", "quorate shard split --prefix session:, quorate shard split --database 1"),
+        ("GET user:u#:name", "quorate shard split --prefix user:, quorate shard split --database 1"),
+        ("GET t#:name", "quorate shard split --database 1"),
     ] {
         let lines = Vec::from_iter((0..1100).map(|n| pattern.replace('#', &n.to_string())));
         let lines = Vec::from_iter(lines.iter().map(String::as_str).chain(["1/GET a"]));
@@ -126,7 +126,7 @@ fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
 
 #[test]
 fn prefixes_stay_text_in_a_shell() {
-    assert_eq!(plan(&["GET -$a'b:1", "GET \x1b\n:1"]), r"split --prefix='-$a'\''b:'");
+    assert_eq!(plan(&["GET -$a'b:1", "GET \x1b\n:1"]), r"quorate shard split --prefix='-$a'\''b:'");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn remove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if left.is_empty() && !before.is_empty() && !is_forced {
         return Ok(Reply::err(
             "removing the last prefix from the cache list exposes all keys to eviction: confirm \
-             with --yes, or with \"force\":true over HTTP",
+             with `quorate cache remove --yes`, or with \"force\":true over HTTP",
         ));
     }
     replace(on.store, &left)

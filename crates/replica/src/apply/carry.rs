@@ -1,7 +1,7 @@
 //! Executes the commands of an entry on a keyspace, either for the state machine or for a trial
 //! execution on the leader.
 
-use quorate_api::{Args, CommandId, OwnedArgs, Reply, Watch};
+use quorate_api::{CommandId, Reply, Watch};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
@@ -62,22 +62,7 @@ pub(crate) fn command(
     command: &Command,
 ) -> Result<Reply, EngineError> {
     if planted::is(Planted::EvictIgnoresCacheList) && command.spec.id == CommandId::Evict {
-        return evict_unlisted(keyspace, command.db, parts.args(command));
+        return keyspace.evict_unlisted(command.db, parts.args(command));
     }
     keyspace.apply(command.db, command.spec, parts.args(command))
-}
-
-/// A planted bug: puts the entire database on the cache list for the duration of an EVICT.
-fn evict_unlisted(keyspace: &mut Keyspace, db: u8, args: Args<'_>) -> Result<Reply, EngineError> {
-    let [add, evict, remove] = [CommandId::CacheAdd, CommandId::Evict, CommandId::CacheRemove]
-        .map(quorate_api::command::spec);
-    let caches = keyspace.caches();
-    if caches.is_empty() || args.iter_from(2).all(|key| caches.contains(db, key)) {
-        return keyspace.apply(db, evict, args);
-    }
-    let number = db.to_string();
-    keyspace.apply(db, add, OwnedArgs::new([add.name, &number, ""]).as_args())?;
-    let reply = keyspace.apply(db, evict, args)?;
-    keyspace.apply(db, remove, OwnedArgs::new([remove.name, "SAFE", &number, ""]).as_args())?;
-    Ok(reply)
 }

@@ -128,7 +128,7 @@ impl Catalog {
             Some(owner) => plan.divide(owner).map(|(left, child)| (Some(left), child)),
             None => plan.first_shard().map(|child| (None, child)),
         };
-        // The leader checks `can_split` first. Like any impossible step, another plan has no effect.
+        // The leader checks `can_split` first. An impossible plan has no effect.
         let Some((left, child)) = halves else { return Ok(()) };
         match step {
             // With these counts, SPLIT and FORK take no time, however many keys there are.
