@@ -112,6 +112,13 @@ impl MemoryPressure {
         i128::from(self.limit_bytes) - i128::from(self.others_bytes)
     }
 
+    /// Returns the pressure after the other members have evicted enough for this member's part.
+    #[must_use]
+    pub fn after_eviction(self) -> Self {
+        let left_bytes = self.limit_bytes.saturating_sub(self.part_bytes);
+        Self { others_bytes: self.others_bytes.min(left_bytes), ..self }
+    }
+
     /// True if it is far from `told`, for a member that holds `own_bytes`.
     pub(crate) fn differs(self, told: Self, own_bytes: u64, evicts: bool) -> bool {
         let free = self.limit_bytes.saturating_sub(self.others_bytes + own_bytes);
@@ -223,10 +230,6 @@ impl MemoryShare {
             fullest: MemoryPressure::unknown(u64::MAX),
             equal_part_bytes: u64::MAX,
         }
-    }
-
-    pub(crate) fn is_root(&self) -> bool {
-        self.is_root
     }
 
     /// On each tick, before [`MemoryShare::tell`].

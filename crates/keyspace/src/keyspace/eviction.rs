@@ -36,16 +36,6 @@ impl Keyspace {
         &self.store.system.databases.get().caches
     }
 
-    /// Returns the number of keys that the cache list permits to evict, and the number of all keys.
-    /// Neither includes foreign keys. The first number is an upper bound while housekeeping counts
-    /// the keys, after a split or a change of the list.
-    pub fn cache_share(&self) -> (u64, u64) {
-        let databases = self.store.system.databases.get();
-        databases.rows().fold((0, 0), |(cached, all), (db, row)| {
-            (cached + databases.cache_tally(db).keys, all + row.keys)
-        })
-    }
-
     /// True when there are keys that both the policy and the cache list allow to evict.
     #[inline]
     pub fn can_evict(&self) -> bool {

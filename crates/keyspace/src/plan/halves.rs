@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 
 use quorate_api::limits::DATABASES;
 use quorate_api::namespace::NamespaceId;
-use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::Slots;
 use quorate_api::slot::SLOTS;
 use quorate_engine::EngineError;
@@ -13,6 +12,7 @@ use quorate_engine::EngineError;
 use crate::context::reading::Reading;
 use crate::generic::memory;
 use crate::keyspace::frozen::Frozen;
+use crate::layout::record::Record;
 use crate::layout::slot::HASH_BITS;
 
 /// So many keys of a slot are counted. They are spread evenly by their hashes, so the last of them
@@ -35,16 +35,14 @@ impl Frozen {
     ) -> Result<Option<(Slots, u64)>, EngineError> {
         // The default namespace is divided by slots in database 0 only.
         let end = if namespace == NamespaceId::DEFAULT { 1 } else { DATABASES };
-        let databases = self.look(0, |on| {
-            Ok(Vec::from_iter((0..end).filter(|db| on.databases.row(*db).keys > 0)))
-        })?;
+        let databases = self.databases_with_keys(end)?;
         let (mut starts, mut sum) = (Vec::new(), 0_u128);
         for slot in slots.ranges().iter().cloned().flatten() {
             starts.push((slot, sum));
             // The extra byte divides empty slots evenly.
             sum += 1;
             for db in &databases {
-                sum += self.look(*db, |on| bytes_of_slot(on, slot, |_| true))?;
+                sum += self.look(*db, |on| bytes_of_slot(on, slot, |_, _| true))?;
             }
         }
         let middle = starts.into_iter().skip(1).min_by_key(|(_, below)| (2 * below).abs_diff(sum));
@@ -52,30 +50,36 @@ impl Frozen {
         Ok(middle.map(|(first, _)| (slots.filter(|slot| slot >= first), bytes)))
     }
 
-    /// Estimates the size of the keys in `databases` that have none of the `prefixes`.
+    /// Estimates the size of the keys that the cache list or a `volatile` policy excludes from
+    /// eviction.
     ///
     /// # Errors
     /// The engine failed.
-    pub fn bytes_outside(
-        &self,
-        prefixes: &PrefixSet,
-        databases: &[u8],
-    ) -> Result<u64, EngineError> {
+    pub fn kept_bytes(&self) -> Result<u64, EngineError> {
+        let needs_ttl = self.eviction().settings.policy.is_volatile();
         let mut sum = 0_u128;
-        for &db in databases {
+        for db in self.databases_with_keys(DATABASES)? {
             for slot in 0..SLOTS {
-                sum +=
-                    self.look(db, |on| bytes_of_slot(on, slot, |key| !prefixes.contains(db, key)))?;
+                sum += self.look(db, |on| {
+                    bytes_of_slot(on, slot, |key, record| {
+                        let lacks_ttl = needs_ttl && record.expire_ms().is_none();
+                        lacks_ttl || !on.databases.is_cached(db, key)
+                    })
+                })?;
             }
         }
         Ok(u64::try_from(sum).unwrap_or(u64::MAX))
+    }
+
+    fn databases_with_keys(&self, end: u8) -> Result<Vec<u8>, EngineError> {
+        self.look(0, |on| Ok(Vec::from_iter((0..end).filter(|db| on.databases.row(*db).keys > 0))))
     }
 }
 
 fn bytes_of_slot(
     on: &Reading<'_>,
     slot: u16,
-    is_included: impl Fn(&[u8]) -> bool,
+    is_included: impl Fn(&[u8], &Record<'_>) -> bool,
 ) -> Result<u128, EngineError> {
     let [first, end] = [0, 1].map(|more| (u64::from(slot) + more) << HASH_BITS);
     let (mut measured, mut count, mut last) = (Vec::new(), 0, first);
@@ -89,8 +93,8 @@ fn bytes_of_slot(
     let keys = if count < COUNTED_MAX { keys } else { ((keys - 1) << HASH_BITS) / passed };
     let mut bytes = 0;
     for key in &measured {
-        if is_included(key)
-            && let Some(record) = on.peek(key)?
+        if let Some(record) = on.peek(key)?
+            && is_included(key, &record)
         {
             bytes += memory::bytes_of(on, key, &record, memory::SAMPLES)?;
         }

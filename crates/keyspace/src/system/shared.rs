@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::DEFAULT_USER;
-use quorate_api::{Args, KeyEvents, Reply};
+use quorate_api::{Args, CommandId, KeyEvents, Reply, command};
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -139,6 +139,16 @@ impl<'a> Difference<'a> {
 pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let Difference { copies, revision, is_whole, changes } =
         Difference::parse(args.at(1)).ok_or_else(Reply::syntax)?;
+    // A shard raises its format after the root group. Until then, a member may run a version that
+    // rejects the entire difference, and all members must do the same.
+    if on.store.format() < command::spec(CommandId::CacheAdd).format
+        && changes.iter().any(|(key, _)| *key == system_space::caches_key().as_slice())
+    {
+        return Ok(Reply::err(
+            "this shard's cluster format is too old for the cache list: upgrade and start all of \
+             its members",
+        ));
+    }
     let before = on.store.system.copied;
     if copies != before.copies || revision < before.begun {
         return Ok(Reply::Int(before.whole.cast_signed()));

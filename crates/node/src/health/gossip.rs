@@ -449,7 +449,15 @@ impl Gossip {
         // Only the leader uses the other nodes' memory usage. A follower receives updates too late
         // to reject writes based on them.
         let now = replica.is_elected().then(|| replica.boottime());
-        replica.set_other_machines(self.loads(now).map(|(_, load)| load));
+        // An unreachable node never reports that its caches have made room, so a shard without
+        // evictable keys must not wait for that report.
+        let keyspace = replica.keyspace();
+        let needs_neighbours = keyspace.eviction_policy().evicts() && !keyspace.can_evict();
+        let loads = Vec::from_iter(self.loads(now).map(|(node, load)| {
+            let is_frozen = needs_neighbours && !replica.is_reachable(node);
+            if is_frozen { load.after_eviction() } else { load }
+        }));
+        replica.set_other_machines(loads.into_iter());
         replica.set_cluster_limits(memory_limit, self.slower_than(NO_SPACE));
     }
 

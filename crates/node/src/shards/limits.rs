@@ -59,15 +59,13 @@ impl Node {
         self.with(|it| lack_of_namespaces(&it.replica))
     }
 
-    /// Estimates the size of the Redis keys that are not in the list of caches, from a sample.
+    /// Estimates the size of the Redis keys that eviction must keep, from a sample.
     ///
     /// # Errors
     /// The data can't be read.
-    pub async fn bytes_outside_caches(&self) -> Result<u64, Error> {
-        let caches = self.caches();
-        let databases = Vec::from_iter(self.status().databases.iter().map(|(db, ..)| *db));
+    pub async fn kept_bytes(&self) -> Result<u64, Error> {
         let state = self.with(|it| it.replica.keyspace().freeze());
-        self.run_sampling(move || state.bytes_outside(&caches, &databases)).await
+        self.run_sampling(move || state.kept_bytes()).await
     }
 
     /// Returns the highest-numbered slots that hold about half of the data in `slots`, and the

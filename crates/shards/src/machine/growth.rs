@@ -86,13 +86,17 @@ pub(crate) async fn execute(
             grow(prefixes, shards, is_forced).await
         }
         (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
-            let is_importing = is_importing(&root).await?;
-            let split = |overview: &ClusterOverview| match plan_slot_split(overview, &slots)? {
-                next if is_importing && next != *overview.layout => Err(IMPORTING.to_owned()),
-                next => Ok(to_store(overview, next)),
+            let checks =
+                Checks { env: &env, root: &root, machine: machine.as_ref(), is_forced: false };
+            let change = async |overview: &ClusterOverview| {
+                let next = match plan_slot_split(overview, &slots) {
+                    Ok(next) => next,
+                    Err(why) => return Ok(Err(why)),
+                };
+                let refusal = Box::pin(checks.slot_split_refusal(overview, &next)).await?;
+                Ok(refusal.map_or_else(|| Ok(to_store(overview, next)), Err))
             };
-            request_splits(&env, &root, async |overview: &ClusterOverview| Ok(split(overview)))
-                .await
+            request_splits(&env, &root, change).await
         }
         (Order::Cancel, Some(machine)) => cancel(machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,

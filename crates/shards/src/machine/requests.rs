@@ -38,7 +38,8 @@ pub(crate) enum ShardRequest {
     /// Requests the slot that divides the data of the given slots roughly in half, and the total
     /// size of that data in bytes.
     Median(Slots),
-    /// Requests the estimated size of the keys outside the caches. Requires cluster format 5.
+    /// Requests the estimated size of the keys that eviction must keep.
+    /// Requires cluster format 5.
     KeptBytes,
     /// Requests the shard's part of a backup or an export.
     Part(PartRequest),
@@ -126,7 +127,7 @@ impl ShardRequest {
             Self::KeptBytes => {
                 let node = node.clone();
                 Box::pin(async move {
-                    output.put(codec::encode_size(node.bytes_outside_caches().await?)).await
+                    output.put(codec::encode_size(node.kept_bytes().await?)).await
                 })
             }
             Self::Part(request) => Box::pin(request.serve(node.clone(), output)),

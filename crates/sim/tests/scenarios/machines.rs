@@ -97,6 +97,8 @@ fn one_shard_of_a_cache_fills_the_smallest_machine_until_another_needs_the_memor
         }
         let held = held(&mut sim);
         assert!(percents.iter().zip(&held).all(|(range, it)| range.contains(it)), "{held:?}");
+        // How much the first shard keeps depends on the age of its keys, but the node stays full.
+        assert!((80..100).contains(&held.iter().sum::<u64>()), "{held:?}");
     }
 }
 

@@ -2,6 +2,7 @@
 //! with its database, as in `0/a:`, and `|` separates the commands of a pipeline.
 
 mod commands;
+mod eviction;
 mod restores;
 mod splits;
 

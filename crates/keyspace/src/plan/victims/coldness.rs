@@ -58,6 +58,11 @@ impl Frozen {
                     sampled += 1;
                 }
             }
+            // Until the cache keys are counted, `candidates` also includes other keys. The sample
+            // has skipped those keys, so they count as drawn keys without evictable bytes.
+            if on.databases.is_counting_caches() {
+                sampled = SAMPLES_MIN.min(candidates);
+            }
             for bytes in &mut classes {
                 *bytes = bytes.saturating_mul(candidates) / sampled.max(1);
             }

@@ -39,7 +39,7 @@ fn evict_spares_a_key_that_has_left_the_cache_list() {
     play.run("CACHE.REMOVE SAFE 0 b:");
     assert_eq!(play.say(&format!("EVICT {} a:1 b:1 job", u64::MAX)), "1");
     count(&mut play);
-    assert_eq!((play.keyspace.can_evict(), play.keyspace.cache_share()), (false, (0, 2)));
+    assert!(!play.keyspace.can_evict());
     audit(&play.keyspace);
 }
 
@@ -62,5 +62,31 @@ fn every_policy_finds_a_few_cache_keys_among_many_others() {
         let victims = play.keyspace.freeze().victims(1000, 1 << 20, 7).unwrap().keys;
         assert!(!victims.is_empty(), "{policy}");
         assert!(victims.iter().all(|(_, key)| key.starts_with(b"cache:")), "{policy}");
+    }
+}
+
+#[test]
+fn other_keys_do_not_look_evictable_while_the_cache_keys_are_counted() {
+    let mut play = Play::in_format(5);
+    play.say("EVICTION.SET maxmemory-policy allkeys-random");
+    play.say("MSET c:1 v job:1 v job:2 v job:3 v");
+    play.run("CACHE.ADD 0 c:");
+    let while_counting = play.keyspace.freeze().bytes_by_coldness(0, 7).unwrap();
+    count(&mut play);
+    assert!(while_counting[0] > 0);
+    assert_eq!(while_counting, play.keyspace.freeze().bytes_by_coldness(0, 7).unwrap());
+}
+
+#[test]
+fn a_cache_key_without_a_ttl_is_kept_only_under_a_volatile_policy() {
+    let mut play = Play::in_format(5);
+    play.run("CACHE.ADD 0 c:");
+    for key in ["job", "c:lasting", "c:expiring"] {
+        play.run(&format!("SETRANGE {key} 1000 v"));
+    }
+    play.run("EXPIRE c:expiring 1000");
+    for (policy, keys) in [("allkeys-lru", 1), ("volatile-lru", 2)] {
+        play.run(&format!("EVICTION.SET maxmemory-policy {policy}"));
+        assert_eq!(play.keyspace.freeze().kept_bytes().unwrap() / 1000, keys, "{policy}");
     }
 }

@@ -220,9 +220,10 @@ impl Model {
         let cached = BTreeSet::from_iter(cached.cloned());
         assert!(victims.is_subset(&cached), "{policy}");
         assert!(policy != "allkeys-random" || victims == cached);
-        let keyspace = &self.plays[0].keyspace;
-        if !keyspace.store.system.databases.get().is_counting_caches() {
-            assert_eq!(keyspace.cache_share(), (cached.len() as u64, all.len() as u64));
+        let databases = self.plays[0].keyspace.store.system.databases.get();
+        if !databases.is_counting_caches() {
+            let counted: u64 = databases.rows().map(|(db, _)| databases.cache_tally(db).keys).sum();
+            assert_eq!(counted, cached.len() as u64);
         }
         audit(&self.plays[0].keyspace);
 

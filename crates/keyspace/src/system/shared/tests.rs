@@ -63,8 +63,18 @@ fn a_shard_copies_the_cache_list_and_its_removal() {
         root.run(change);
         assert_eq!(catch_up(&mut root, &mut shard), 1);
         shard.entry(|keyspace| keyspace.housekeep(64, 64).unwrap());
-        assert_eq!(shard.keyspace.cache_share(), (cached, 2));
+        assert_eq!(shard.keyspace.store.system.databases.get().cache_tally(0).keys, cached);
     }
+}
+
+#[test]
+fn a_shard_in_format_4_copies_neither_the_cache_list_nor_the_policy_that_relies_on_the_list() {
+    let (mut root, mut shard) = (Play::in_format(5), Play::in_format(4));
+    root.run("CACHE.ADD 0 cache:");
+    root.run("EVICTION.SET maxmemory-policy allkeys-lru");
+    let difference = difference(&mut root, &mut shard);
+    assert!(shard.apply(&[b"SHARED.COPY".to_vec(), difference]).is_error());
+    assert!(shard.keyspace.caches().is_empty() && !shard.keyspace.eviction_policy().evicts());
 }
 
 #[test]

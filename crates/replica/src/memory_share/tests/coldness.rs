@@ -109,3 +109,15 @@ fn a_leader_also_waits_for_a_cache_that_only_a_follower_has_as_its_neighbour() {
         assert_eq!(leader.relies_on_neighbours, waits);
     }
 }
+
+#[test]
+fn a_queue_grows_into_its_part_of_a_full_node_only_after_eviction() {
+    let (mut leader, _counted) = member(&Neighbours::default(), false, 0);
+    leader.tell(super::data(10, false), 0);
+    let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 990 * MIB, 500 * MIB);
+    let full = MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 };
+    leader.hear([full].into_iter());
+    assert!(leader.take_limit(true, true) < 100 * MIB);
+    leader.hear([full.after_eviction()].into_iter());
+    assert_eq!(leader.take_limit(true, true), part_bytes);
+}

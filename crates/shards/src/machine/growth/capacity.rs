@@ -23,6 +23,11 @@ pub(super) struct Capacity {
     has_placement: bool,
 }
 
+/// Returns true if the cluster has both a cache list and a policy that evicts.
+pub(super) fn evicts_listed_keys(overview: &ClusterOverview) -> bool {
+    overview.root.eviction.policy.evicts() && overview.root.can_evict_caches.is_some()
+}
+
 impl Capacity {
     pub(super) fn of(overview: &ClusterOverview) -> Self {
         let mut cluster = overview.cluster();
@@ -36,6 +41,13 @@ impl Capacity {
             cluster.hosts.retain(|name, _| voters.contains(name));
             for host in cluster.hosts.values_mut() {
                 host.memory_bytes = smallest_limit;
+            }
+        }
+        // A cache is normally full under every policy. The request for a split has already checked
+        // that the keys that eviction must keep fit.
+        if evicts_listed_keys(overview) {
+            for host in cluster.hosts.values_mut() {
+                host.memory_bytes = u64::MAX;
             }
         }
         // This node may use the disk engine, which cannot tell how large the data is in memory, so

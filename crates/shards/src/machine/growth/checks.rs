@@ -10,11 +10,13 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::Layout;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, evicts_listed_keys};
 use super::{IMPORTING, SWITCHING, is_importing};
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
+
+const DESPITE_EVICTION: &str = "even if all cache keys are evicted";
 
 /// The node that checks a request.
 pub(super) struct Checks<'a> {
@@ -64,11 +66,11 @@ impl Checks<'_> {
             return Ok(Some(why));
         }
         let mut eviction = self.shortfall(Capacity::without_eviction(&overview), next).await;
-        if eviction.is_some() && !self.root.caches().is_empty() {
+        if eviction.is_some() && evicts_listed_keys(&overview) {
             // The operator has declared the listed keys disposable, but all other keys must fit.
             let kept = self.kept_bytes(&overview).await?;
             if let Some(why) = self.shortfall(Capacity::with_sizes(&overview, &kept), next).await {
-                return Ok(Some(format!("even if all cache keys are evicted, {why}")));
+                return Ok(Some(format!("{DESPITE_EVICTION}, {why}")));
             }
             eviction = None;
         }
@@ -92,6 +94,27 @@ impl Checks<'_> {
             warnings.push(format!("{IMPORTING}. Or force the split, and run the import again"));
         }
         Ok((!warnings.is_empty()).then(|| warnings.join(". Also, ")))
+    }
+
+    /// Returns the reason why the split by slots that `next` plans must not start, if there is one.
+    pub(super) async fn slot_split_refusal(
+        &self,
+        overview: &ClusterOverview,
+        next: &Layout,
+    ) -> Result<Option<String>, Error> {
+        let (None, Some(plan)) = (&overview.layout.split, &next.split) else { return Ok(None) };
+        if is_importing(self.root).await? {
+            return Ok(Some(IMPORTING.to_owned()));
+        }
+        let shortfall = |capacity: Capacity| capacity.machines_for_child(plan.parent).err();
+        if !evicts_listed_keys(overview)
+            || shortfall(Capacity::without_eviction(overview)).is_none()
+        {
+            return Ok(None);
+        }
+        let kept = self.kept_bytes(overview).await?;
+        let why = shortfall(Capacity::with_sizes(overview, &kept));
+        Ok(why.map(|why| format!("{DESPITE_EVICTION}, {why}")))
     }
 
     fn machine(&self) -> Result<&Machine, Error> {
@@ -123,7 +146,7 @@ impl Checks<'_> {
         run_on(&*lane, move || capacity.check_growth(&next).err()).await
     }
 
-    /// Estimates the size of the keys outside the caches, in each group that has Redis keys.
+    /// Estimates the size of the keys that eviction must keep, in each group that has Redis keys.
     async fn kept_bytes(
         &self,
         overview: &ClusterOverview,
@@ -134,7 +157,7 @@ impl Checks<'_> {
             sizes.insert(shard, codec::decode_size(piece)?);
         }
         if sizes.is_empty() {
-            sizes.insert(ShardId::ROOT, self.root.bytes_outside_caches().await?);
+            sizes.insert(ShardId::ROOT, self.root.kept_bytes().await?);
         }
         Ok(sizes)
     }
