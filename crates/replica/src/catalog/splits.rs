@@ -128,16 +128,16 @@ impl Catalog {
             Some(owner) => plan.divide(owner).map(|(left, child)| (Some(left), child)),
             None => plan.first_shard().map(|child| (None, child)),
         };
-        // The leader checks `can_split` first. An impossible plan has no effect.
-        let Some((left, child)) = halves else { return Ok(()) };
-        match step {
+        match (step, halves) {
             // With these counts, SPLIT and FORK take no time, however many keys there are.
-            Step::Begin(_) => {
+            (Step::Begin(_), Some((left, child))) => {
                 let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
                 keyspace.count_keys(&[kept, child.keys()]);
             }
-            Step::Join(node, member) => self.members.add_forking(*node, member.clone()),
-            Step::Split { .. } => {
+            (Step::Join(node, member), _) => self.members.add_forking(*node, member.clone()),
+            // The leader checks `can_split` before it proposes SPLIT.
+            (Step::Split { .. } | Step::Fork, None) => return Ok(()),
+            (Step::Split { .. }, Some((left, _))) => {
                 match left {
                     Some(left) => self.keep(keyspace, left)?,
                     None => keyspace.keep_only(&KeySet::default(), true)?,
@@ -146,7 +146,7 @@ impl Catalog {
                     keyspace.remove_foreign()?;
                 }
             }
-            Step::Fork => {
+            (Step::Fork, Some((_, child))) => {
                 self.members.fork();
                 let mut bytes = Vec::new();
                 put_varint(&mut bytes, index.0);
@@ -154,9 +154,10 @@ impl Catalog {
                 self.forked_at = index;
                 self.keep(keyspace, child)?;
             }
-            Step::End => {}
-            Step::Cancel => keyspace.count_keys(&[]),
-            Step::Adopt => match undivided {
+            // An impossible plan is recorded too, because only a recorded plan can be cancelled.
+            (Step::Begin(_), None) | (Step::End, _) => {}
+            (Step::Cancel, _) => keyspace.count_keys(&[]),
+            (Step::Adopt, _) => match undivided {
                 Some(owner) => self.keep(keyspace, owner)?,
                 None => keyspace.keep_only(&KeySet::all(), true)?,
             },
@@ -175,5 +176,33 @@ impl Catalog {
     fn keep(&mut self, keyspace: &mut Keyspace, owner: Ownership) -> Result<(), EngineError> {
         keyspace.keep_only(&owner.keys(), false)?;
         self.set_shards(keyspace, ShardRecord::Shard(owner))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::shards::ShardId;
+    use quorate_engine::MemoryEngine;
+    use quorate_keyspace::Moment;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_that_cannot_divide_the_shard_can_still_be_cancelled() {
+        let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
+        let mut catalog = Catalog::load(&keyspace).unwrap();
+        let map = ShardMap::even(1);
+        let owner = map.owner(ShardId::FIRST).unwrap();
+        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
+        catalog.set_shards(&mut keyspace, ShardRecord::Shard(owner.clone())).unwrap();
+        for (step, stage) in [
+            (Step::Begin(map.plan_slots(ShardId::FIRST, Slots::all())), Stage::Joining),
+            (Step::Split { kept_after: Index(0), at_ms: 1 }, Stage::Joining),
+            (Step::Cancel, Stage::Cancelled),
+        ] {
+            catalog.take_step(&mut keyspace, &step).unwrap();
+            assert_eq!(catalog.split().map(|record| record.stage), Some(stage), "{step:?}");
+            assert_eq!(catalog.ownership(), Some(owner));
+        }
     }
 }
