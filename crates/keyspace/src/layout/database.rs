@@ -288,7 +288,8 @@ impl Databases {
         }
         match self.foreign.as_ref().map(|foreign| &foreign.own) {
             Some(own) if key_set::has_prefixes(own) => key_set::coverage(own, db) == Coverage::Full,
-            Some(_) => db != 0,
+            // Shard 1 of a whole default namespace may still be removing the versioned keys.
+            Some(own) => db != 0 || (own.slots.is_all() && own.has_databases),
             None => true,
         }
     }
@@ -419,5 +420,16 @@ mod tests {
         assert_eq!(databases.row(3).physical, 3);
         assert_eq!(databases.replace(4, 2, taken), Ok(4));
         assert_eq!(databases.row(4).physical, 17);
+    }
+
+    #[test]
+    fn foreign_versioned_keys_do_not_prevent_a_swap() {
+        let owning = |own| {
+            let tallies = [Tally::default(); ROWS];
+            let foreign = Foreign { own, has_versioned: true, tallies, removal: None };
+            Databases { foreign: Some(Box::new(foreign)), ..Databases::default() }
+        };
+        assert!(owning(KeySet::all()).can_swap(0));
+        assert!(!owning(KeySet { has_databases: false, ..KeySet::all() }).can_swap(0));
     }
 }
