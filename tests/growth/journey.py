@@ -188,7 +188,7 @@ class Journey:
 
 
 def travel(binary: str, engine: str, chance: random.Random, kills: bool) -> list[str]:
-    flags = ["--engine", engine, "--max-memory", f"{MAX_MEMORY // MIB}mb", "--cluster-mode=true"]
+    flags = ["--engine", engine, "--max-memory", f"{MAX_MEMORY // MIB}mb", "--cluster-mode=true", "--cluster-direct-routing=true"]
     journey = Journey(Machines(binary, *flags), chance, Book(kills))
     try:
         journey.travel()

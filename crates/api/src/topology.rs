@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use crate::Status;
-use crate::namespace::{NAMESPACES_FORMAT, NamespaceId};
+use crate::namespace::NamespaceId;
 use crate::shards::ShardStatus;
 use crate::slot::SLOTS;
 use crate::status::MemberStatus;
@@ -21,7 +21,8 @@ pub struct Topology {
     /// The cluster's only Raft group, or the root group in a sharded cluster. Empty unless the
     /// group's last known leader has a client address.
     pub groups: Vec<Group>,
-    /// The masters reported to Redis Cluster clients. Empty if `groups` is empty.
+    /// The masters reported to Redis Cluster clients with direct routing; see also
+    /// [`Topology::with_one_master`]. Empty if `groups` is empty.
     pub masters: Vec<Master>,
 }
 
@@ -73,10 +74,6 @@ impl Master {
                 master.slots.sort_by_key(|range| *range.start());
                 master.epoch = master.epoch.max(shard.term);
             }
-        }
-        // All nodes must name the same first master, and older releases name the root's leader.
-        if status.format >= NAMESPACES_FORMAT {
-            masters.sort_by(|a, b| a.member.id.cmp(&b.member.id));
         }
         Self::assign_replicas(masters)
     }
@@ -147,6 +144,18 @@ impl Topology {
         });
         let masters = group.as_ref().map(|group| Master::all(status, group)).unwrap_or_default();
         Self { is_cut_off: status.is_cut_off, groups: group.into_iter().collect(), masters }
+    }
+
+    /// Makes the root group's leader the master of all slots, and the other nodes its replicas.
+    /// Each shard's slots remain a separate range.
+    #[must_use]
+    pub fn with_one_master(mut self) -> Self {
+        if let Some(Group { term, leader, followers, .. }) = self.groups.first().cloned() {
+            let mut slots = Vec::from_iter(self.masters.into_iter().flat_map(|it| it.slots));
+            slots.sort_by_key(|range| *range.start());
+            self.masters = vec![Master { member: leader, slots, epoch: term, replicas: followers }];
+        }
+        self
     }
 
     /// Returns the group to which the reporting node belongs.
@@ -222,12 +231,16 @@ mod tests {
             ..ShardStatus::of_member(ShardId(leader), status(leader.into(), addrs))
         };
         let shards = vec![shard(1, 1, "0-99"), shard(2, 2, "0-16383"), shard(3, 1, "100-16383")];
-        let root = Status { shards, format: NAMESPACES_FORMAT, ..status(3, addrs) };
+        let root = Status { shards, ..status(3, addrs) };
         let masters = Topology::of(&root).masters;
         let nodes = |master: &Master| Vec::from_iter(master.members().map(|it| it.addr.clone()));
-        assert_eq!(Vec::from_iter(masters.iter().map(nodes)), [vec!["a:1", "b:1"], vec!["c:1"]]);
+        assert_eq!(Vec::from_iter(masters.iter().map(nodes)), [vec!["c:1", "b:1"], vec!["a:1"]]);
         let slots = Vec::from_iter(masters.into_iter().flat_map(|master| master.slots));
-        assert_eq!(slots, [0..=99, 100..=16383]);
+        assert_eq!(slots, [100..=16383, 0..=99]);
+
+        let masters = Topology::of(&root).with_one_master().masters;
+        assert_eq!(Vec::from_iter(masters.iter().map(nodes)), [["c:1", "a:1", "b:1"]]);
+        assert_eq!(masters[0].slots, [0..=99, 100..=16383]);
     }
 
     #[test]

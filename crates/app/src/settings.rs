@@ -177,6 +177,7 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     server.node.watch_progress_interval =
         layers.require("watch-progress-interval", period, "specify an interval")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
+    server.node.cluster_direct_routing = layers.is_on("cluster-direct-routing")?;
     if let Some(name) = layers.parse("master-name", id)? {
         server.node.master_name = name;
     }

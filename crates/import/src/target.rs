@@ -48,7 +48,7 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     if !others.is_empty() || connection.info("cluster")?.number("cluster_enabled") != Some(1) {
         return Ok(others);
     }
-    // With shards and --cluster-mode, each node is a master without replicas.
+    // With --cluster-direct-routing, each node is a master without replicas.
     let slots = connection.call(&["CLUSTER", "SLOTS"])?;
     let nodes = items(&slots).iter().flat_map(|range| items(range).iter().skip(2));
     Ok(nodes.filter_map(|node| addr(items(node))).collect())

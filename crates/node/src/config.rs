@@ -83,6 +83,8 @@ pub struct Config {
     pub master_name: String,
     /// Whether this node presents itself to clients as a Redis Cluster node.
     pub cluster_mode: bool,
+    /// Whether Redis Cluster clients see the leaders of the shards as masters.
+    pub cluster_direct_routing: bool,
     /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
     /// The version shown in INFO, metrics and the audit log. It defaults to this crate's version,
@@ -246,6 +248,7 @@ impl Config {
             unlock: false,
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             cluster_mode: false,
+            cluster_direct_routing: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),

@@ -116,9 +116,6 @@ impl Connection {
         if self.session.profile.is_killed() {
             return Poll::Ready(Ok(()));
         }
-        if self.session.profile.must_check_channels.get() {
-            self.session.close_if_channels_moved();
-        }
         let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
         loop {
             let mut progress = self.work(cx, &mut budget)?;

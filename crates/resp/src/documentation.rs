@@ -51,7 +51,7 @@ const DIFFERENCES: &str = "
 - With `--cluster-mode`, nodes never reply with `MOVED`, and `SELECT` still works. Inside a script, `INFO` reports `cluster_enabled:0`. `CROSSSLOT` errors only
   occur in a cluster with [shards](shards.md).
 - Configure the same `--cluster-mode` and `--master-name` on all members.
-- `redis-benchmark --cluster` refuses to run against a single shard. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
+- `redis-benchmark --cluster` refuses to run against a single master. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
 - If a client asks for the master and the node cannot determine the leader, the node closes the connection instead of replying, so that the client tries the
   next node.
 

@@ -32,7 +32,6 @@ impl Server {
     /// if it is cut off. To be called after each change, and repeatedly while the node is cut off.
     pub fn topology_changed(&self) {
         let topology = self.api.topology();
-        self.update_slot_map(&topology);
         // Clients that have nowhere to go are better off with their connections.
         let has_others = topology.own_group().is_some_and(|group| !group.followers.is_empty());
         self.lets_go.set(topology.is_cut_off && has_others);

@@ -37,7 +37,6 @@ mod serve;
 pub mod server;
 mod session;
 mod settings;
-mod slot_map;
 pub mod stats;
 mod strangers;
 mod subscribing;

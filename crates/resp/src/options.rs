@@ -68,6 +68,8 @@ pub struct Options {
     pub master_name: String,
     /// CLUSTER is answered, and the node says that it is one of a Redis Cluster.
     pub is_cluster_mode: bool,
+    /// True if Redis Cluster clients see the leaders of the shards as masters.
+    pub has_direct_routing: bool,
     /// Connections at most; CONFIG SET maxclients changes it.
     pub connections_max: usize,
     /// Called by CONFIG SET maxclients; `None`: any number is possible.
@@ -95,6 +97,7 @@ impl Default for Options {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             is_cluster_mode: false,
+            has_direct_routing: false,
             connections_max: CONNECTIONS_MAX,
             raise_file_limit: None,
             settings: Vec::new(),

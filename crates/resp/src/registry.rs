@@ -14,7 +14,6 @@ use quorate_api::{Consistency, Reply, Spec, TopicCounts};
 use quorate_env::Mono;
 
 use crate::encode::Protocol;
-use crate::slot_map::KnownMap;
 use crate::tracking::{Mode, Options};
 
 /// The reply to a command whose wait is ended, by CLIENT UNBLOCK or by the node.
@@ -49,9 +48,6 @@ pub(crate) struct Profile {
     pub(crate) consistency: Cell<Option<Consistency>>,
     /// It has sent READONLY as a client of Cluster, which adds up what PUBSUB says on all nodes.
     pub(crate) adds_up: Cell<bool>,
-    pub(crate) known_map: Cell<KnownMap>,
-    /// The slot map has changed, so the connection must check the masters of its shard channels.
-    pub(crate) must_check_channels: Cell<bool>,
     /// Commands queued in MULTI; `None` outside of it.
     pub(crate) queued: Cell<Option<usize>>,
     pub(crate) watched: Cell<usize>,
@@ -98,8 +94,6 @@ impl Profile {
             db: Cell::new(0),
             consistency: Cell::new(None),
             adds_up: Cell::new(false),
-            known_map: Cell::new(KnownMap::None),
-            must_check_channels: Cell::new(false),
             queued: Cell::new(None),
             watched: Cell::new(0),
             protocol: Cell::default(),

@@ -21,7 +21,6 @@ use crate::options::{Certificates, Options, RaiseFileLimit, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
-use crate::slot_map::SlotMap;
 use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
 use crate::unread::Unread;
@@ -59,7 +58,7 @@ pub struct Server {
     pub(crate) version: String,
     pub(crate) master_name: String,
     pub(crate) is_cluster_mode: bool,
-    pub(crate) slot_map: RefCell<SlotMap>,
+    pub(crate) has_direct_routing: bool,
     /// The group as the last events of Sentinel have left it.
     pub(crate) announced: RefCell<Option<Group>>,
     /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
@@ -132,7 +131,7 @@ impl Server {
             version: options.version,
             master_name: options.master_name,
             is_cluster_mode: options.is_cluster_mode,
-            slot_map: RefCell::default(),
+            has_direct_routing: options.has_direct_routing,
             announced: RefCell::default(),
             lets_go: Cell::new(false),
             facts: options.facts,

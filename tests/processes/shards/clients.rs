@@ -235,12 +235,22 @@ fn masters(cluster: &Cluster, node: usize) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn clients_of_cluster_know_machines_that_lead_nothing_and_may_send_functions_to_each() {
+fn cluster_clients_see_one_master_with_replicas_and_may_send_functions_to_each_node() {
     let cluster = Cluster::with_flags(3, &["--shards", "2", "--cluster-mode", "true"]);
-    until("the slots name all machines", LONG, || {
-        let named = BTreeSet::from_iter(servers(&cluster, 0)?.concat());
-        if named.len() == 3 { Ok(()) } else { Err(format!("{named:?}")) }
-    });
+    cluster.tell(0, &["SET", "a", "1"]);
+    cluster.tell(0, &["SET", "b", "2"]);
+    for node in 0..3 {
+        until("the root's leader is the master of all slots", LONG, || {
+            let leader = cluster.leader();
+            let ranges = servers(&cluster, node)?;
+            let is_led = ranges.iter().all(|it| it.len() == 3 && it[0] == cluster.addr(leader));
+            let info: String = cluster.ask(node, &["INFO", "replication"]);
+            let has_role = info.contains("role:master") == (node == leader);
+            if is_led && has_role { Ok(()) } else { Err(format!("{ranges:?} {info}")) }
+        });
+        // A client with an outdated map can treat any node as the master.
+        assert_eq!(cluster.ask::<usize>(node, &["DBSIZE"]), 2);
+    }
     let library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
     for node in 0..3 {
         assert_eq!(cluster.ask::<String>(node, &["FUNCTION", "LOAD", library]), "lib");
@@ -257,7 +267,7 @@ fn clients_of_cluster_know_machines_that_lead_nothing_and_may_send_functions_to_
 
 #[test]
 fn clients_see_each_machine_as_the_master_of_what_it_leads_while_machines_fail() {
-    let mut cluster = three_machines(&["--cluster-mode", "true"]);
+    let mut cluster = three_machines(&["--cluster-mode", "--cluster-direct-routing"]);
     let spread_over = |cluster: &Cluster| {
         until("the running machines are the masters", LONG, || {
             let (named, running) = (masters(cluster, 0)?, cluster.running_addrs());

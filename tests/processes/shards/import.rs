@@ -119,7 +119,7 @@ fn an_append_only_file_goes_on_after_one_shard_was_full_and_runs_no_command_twic
 fn a_redis_cluster_is_followed_through_the_death_of_a_machine_and_of_the_import() {
     let Some(program) = servers::newest() else { return };
     let [first, second] = redis_cluster(&program);
-    let mut cluster = three_machines(&["--cluster-mode", "true"]);
+    let mut cluster = three_machines(&["--cluster-mode", "--cluster-direct-routing"]);
     // Each server takes the keys of its own slots.
     let writes = Vec::from_iter((0..20).map(|n| format!("INCR n:{n}; RPUSH list:{n} x"))).join(";");
     let write = || {

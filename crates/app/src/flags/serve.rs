@@ -467,9 +467,14 @@ const BEHAVIOUR: Family = Family {
         Flag::switch(
             "cluster-mode",
             "Enable support for Redis Cluster clients. These clients see the leader as the only \
-             master or, in a sharded cluster, every node as a master. Other clients are \
-             unaffected, unless they detect cluster mode automatically. Set this flag on all \
-             members.",
+             master. Other clients are unaffected, unless they detect cluster mode automatically. \
+             Set this flag on all members.",
+        ),
+        Flag::switch(
+            "cluster-direct-routing",
+            "With --cluster-mode and shards, report the leader of each shard as a master. Cluster \
+             clients then spread their load over the nodes, but a client that scans every master \
+             sees each key several times. Set this flag on all members.",
         ),
         Flag::value(
             "watch-progress-interval",

@@ -4,21 +4,39 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::slot::{SLOTS, slot};
 use quorate_api::topology::{Master, Member, Topology};
-use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, command};
+use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Status, command};
 
 use crate::calls::Counted;
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
 use crate::commands::text;
 use crate::replies::{Awaited, Due};
+use crate::server::Server;
 use crate::session::Session;
 use crate::words::{is, shown};
 
 /// Clients look for Redis' words in it, to learn that they should use their plain mode.
 const DISABLED: &str =
     "This instance has cluster support disabled; start the nodes with the setting cluster-mode";
+
+impl Server {
+    /// Returns true if Cluster clients see the leaders of the shards as masters
+    /// (`docs/decisions/0082`). Version 0.4.0 always reports that map, and all nodes must agree.
+    pub(crate) fn routes_directly(&self, status: &Status) -> bool {
+        self.is_cluster_mode
+            && !status.shards.is_empty()
+            && (self.has_direct_routing || status.format < NAMESPACES_FORMAT)
+    }
+
+    /// Returns the topology that Cluster clients see.
+    pub(crate) fn cluster_topology(&self) -> Topology {
+        let topology = self.api.topology();
+        if self.routes_directly(&self.api.status()) { topology } else { topology.with_one_master() }
+    }
+}
 
 impl Session {
     /// CLUSTER; subcommand and number of arguments are already checked.
@@ -39,10 +57,7 @@ impl Session {
         if self.asks_for_keys(args) {
             return Reply::err("Command not allowed inside a transaction");
         }
-        let topology = self.server.api.topology();
-        if asks("SLOTS") || asks("SHARDS") || asks("NODES") {
-            self.note_slot_map_read(&topology);
-        }
+        let topology = self.server.cluster_topology();
         let masters = topology.masters.iter();
         if asks("INFO") {
             info(&topology)

@@ -6,7 +6,6 @@ use crate::commands::client;
 use crate::decode::integer;
 use crate::encode::Protocol;
 use crate::session::{Flow, Replying, Session};
-use crate::slot_map::KnownMap;
 use crate::words::{is, shown};
 
 /// The version of Redis by which clients detect features.
@@ -143,7 +142,6 @@ impl Session {
         self.log_in_unasked();
         drop(self.profile.name.take());
         self.profile.adds_up.set(false);
-        self.profile.known_map.set(KnownMap::None);
         self.profile.no_evict.set(false);
         self.profile.no_touch.set(false);
         self.replying = Replying::On;

@@ -132,7 +132,12 @@ impl Session {
         let mut groups = by_slot.into_values();
         let separate = groups.len().min(WATCH_CHECKS_MAX).saturating_sub(1);
         for watches in groups.by_ref().take(separate) {
-            self.node.transact(Transaction { watches, ..Transaction::default() });
+            let check = Transaction { watches, ..Transaction::default() };
+            // A split by prefix can separate keys of the same slot.
+            if self.server.tap.is_active() {
+                self.tap_transaction(&check);
+            }
+            self.node.transact(check);
             self.replies.await_other(Awaited::WatchCheck);
         }
         groups.flatten().collect()

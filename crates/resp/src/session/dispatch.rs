@@ -43,7 +43,6 @@ impl Session {
             && spec.subcommands.is_empty()
             && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED)
             && !spec.may_wait(args)
-            && !self.may_defer(spec.id)
             && self.multi.is_none()
             && self.watches.is_empty()
             && self.tracking.is_none()
@@ -219,10 +218,6 @@ impl Session {
 
     /// Hands a data command to the node, and awaits its answer.
     fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
-        if let Some(reply) = self.deferred_reply(spec.id, args) {
-            self.reply(reply);
-            return Flow::Done;
-        }
         if self.is_crowded_for(spec, args) {
             self.under_way = None;
             return self.refuse(spec, of, Err(overloaded()));

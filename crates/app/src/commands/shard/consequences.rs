@@ -22,8 +22,9 @@ const FIRST_SPLIT: [&str; 5] = [
     "Pipelines keep their order only within a slot. For example, a worker can receive a job's ID \
      before the job's data is written, unless both keys have the same {tag}. The cluster can't \
      detect programs that rely on this order.",
-    "With --cluster-mode, Cluster clients see several masters and no replicas. Pipelines over \
-     several slots then fail inside ioredis, and so do reads in clients that demand a replica.",
+    "With --cluster-direct-routing, Cluster clients see several masters and usually no replicas. \
+     Pipelines over several slots then fail inside ioredis, and so do reads in clients that demand \
+     a replica.",
     NO_OLD_MEMBERS,
 ];
 

@@ -141,7 +141,6 @@ impl Fake {
                 let all = args.iter_from(1).map(revision).chain([self.revision.get()]);
                 Reply::Array(all.map(|number| Reply::Int(number.cast_signed())).collect())
             }
-            CommandId::Scan => Reply::Simple("searched".into()),
             CommandId::Object => Reply::bulk(b"embstr"),
             CommandId::KeyEvents => {
                 self.channels.key_events.set(KeyEvents::parse(args.at(1)).unwrap());
