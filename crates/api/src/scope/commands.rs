@@ -1,6 +1,7 @@
 //! Determines the scope of a single command from its keys, databases and patterns.
 
 use super::{FullScope, Need, Rule, Scope, rule};
+use crate::command::Family;
 use crate::glob::literal_prefix;
 use crate::limits::DATABASES;
 use crate::namespace::{NamespaceId, Namespaces};
@@ -85,7 +86,7 @@ impl Namespaces {
 
     #[inline(never)]
     fn need_of_prefixed_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
-        common(spec.key_positions(args).map(|at| self.scope_of_key(db, args.at(at))))
+        common(routing_keys(spec, args).map(|key| self.scope_of_key(db, key)))
     }
 
     #[inline(never)]
@@ -181,12 +182,22 @@ fn common<T: PartialEq>(mut scopes: impl Iterator<Item = T>) -> Need<T> {
     }
 }
 
-/// Returns the keys that a command names, each with its database.
+/// Returns the keys that select a command's namespace. If a script declares other keys, an empty
+/// key is a placeholder for an optional key, as in `BullMQ`, and is omitted.
+#[inline]
+fn routing_keys<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let keeps_empty = spec.family != Family::Scripting
+        || spec.key_positions(args).all(|at| args.at(at).is_empty());
+    let keys = spec.key_positions(args).map(move |at| args.at(at));
+    keys.filter(move |key| keeps_empty || !key.is_empty())
+}
+
+/// Returns the keys that a command names, each with its database, without a script's placeholders.
 pub fn named_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])> {
     if rule(spec) == Some(Rule::KeysAndDatabase) {
         return transfer_keys(db, spec, args).into();
     }
-    spec.key_positions(args).map(|at| (db, args.at(at))).collect()
+    routing_keys(spec, args).map(|key| (db, key)).collect()
 }
 
 /// Returns the prefixes, each with its database, under which a command can access any key without

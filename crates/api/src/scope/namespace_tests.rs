@@ -36,6 +36,10 @@ fn a_command_goes_to_the_shard_that_has_all_keys_which_it_can_access() {
         (0, "MOVE a 1", "1"),
         (0, "SWAPDB 1 2", "1"),
         (0, "RENAME q:a q:mail", "2"),
+        // Two spaces enclose an empty key.
+        (0, "EVAL s 2  q:a", "2"),
+        (0, "EVAL s 1  argument", "1"),
+        (0, "RENAME  q:a", "SeveralSlots"),
         (0, "SORT q:a BY q:w*", "2"),
         (0, "SCAN 0 MATCH * COUNT 5 match q:mail:*", "3"),
         (3, "FLUSHDB", "4"),
@@ -71,6 +75,7 @@ fn a_script_is_aborted_when_it_leaves_its_namespace_but_not_when_it_leaves_its_s
     assert_eq!(denial("q:a", "DEL q:b q:c"), None);
     assert_eq!(denial("c:{a}", "KEYS c:{a}*"), None);
     assert!(!denial("c:{a}", "GET c:{b}").unwrap().aborts_script);
+    assert!(denial("q:a", "SET  value").unwrap().aborts_script);
     assert!(denial("q:a", "DBSIZE").unwrap().aborts_script);
     let denial = denial("q:a", "DEL q:b q:mail:\r\n").unwrap();
     assert!(denial.aborts_script);
