@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkLooks, open, until } from "./browser.js";
 import { Node, startCluster } from "./nodes.js";
-import { card, sees } from "./page.js";
+import { card, click, sees } from "./page.js";
 
 /** @param {object} body */
 const post = (body) => ({ method: "POST", body: JSON.stringify(body) });
@@ -43,6 +43,27 @@ test("the first split shows while it waits and when it has ended, and so does a 
   });
   await sees(card(page, "Members"), fourth.id);
   await checkLooks(page, "placed");
+});
+
+test("the plan proposes a split, and the shards then show their namespaces as text", async (t) => {
+  const own = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  const page = await open(t, own.url, { failures: /status of 50[34]/ });
+  const [plan, shards] = [card(page, "Split plan"), card(page, "Shards")];
+  // The shortest watch that the page offers takes ten seconds.
+  await page.route("**/shards/plan", (route) => route.continue({ postData: '{"watch_ms":1500}' }));
+  await click(plan, "Watch traffic");
+  await until("the plan appears", async () => {
+    await own.run(["GET", "<b>:1"]);
+    return plan.getByText("can miss rare requests").isVisible();
+  });
+  await sees(plan, "quorate shard split --prefix '<b>:'");
+
+  await own.ask("v1/cluster/shards/split", post({ prefixes: [{ prefix: "<b>:" }] }));
+  await sees(shards, "2 shards: ");
+  await shards.getByRole("columnheader", { name: "Namespace" }).waitFor();
+  await sees(shards, /^default$/);
+  await sees(shards, 'prefix "<b>:"');
+  await checkLooks(page, "namespaces");
 });
 
 const NAMES = Array.from({ length: 30 }, (_, at) => `n${at + 1}`);

@@ -193,14 +193,13 @@ class Trial:
 
     def shards_of(self, database: int, key: str) -> list[int]:
         """Returns the shards of the key's namespace."""
-        def longest_match(shard: Any) -> int:
-            if not shard.get("prefixes"):
-                return -1
-            return max((len(it["prefix"]) for it in shard["prefixes"] if it["database"] == database and key.startswith(it["prefix"])), default=-2)
+        def longest_match(namespace: Any) -> int:
+            lengths = [len(it["prefix"]) for it in namespace["prefixes"] if it["database"] == database and key.startswith(it["prefix"])]
+            # The default namespace has no prefixes, and wins if no prefix matches.
+            return max(lengths, default=-2 if namespace["prefixes"] else -1)
 
-        shards = self.shards()
-        longest = max(map(longest_match, shards), default=None)
-        return [shard["shard"] for shard in shards if longest_match(shard) == longest]
+        namespaces = until("the cluster has namespaces", lambda: self.changes()["namespaces"])
+        return list(max(namespaces, key=longest_match)["shards"])
 
     def check_layout(self) -> None:
         layout = {name: self.shards_of(*key) for name, key in KEYS.items()}

@@ -1,9 +1,12 @@
 """Cases for the limits that only HTTP has."""
 
 import json
+import select
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPResponse
+from typing import Any
 
 from . import stated
 from .fronts import to_json
@@ -12,6 +15,7 @@ from .trial import Trial, chunks, names, pieces
 
 # A loaded machine may close a connection so much later.
 LATE_SECONDS = 10
+PLAN = "/v1/cluster/shards/plan"
 
 
 def seconds_until_closed(link: socket.socket, since: float) -> float:
@@ -46,9 +50,65 @@ def a_split_with_many_prefixes(t: Trial, size: int) -> None:
     check_split(t, [f"{number}:" for number in range(size)])
 
 
-@stated.PREFIX_BYTES.case("400.*shorter prefix")
+@stated.PREFIX_BYTES.case("400.*shorten the prefix")
 def a_split_with_a_long_prefix(t: Trial, size: int) -> None:
     check_split(t, ["p" * size])
+
+
+def watch_traffic(t: Trial) -> Any:
+    report = json.loads(t.http().ask("POST", PLAN, to_json({"watch_ms": 1000})))
+    if report["unwatched"]:
+        raise Refusal(report["unwatched"][0]["reason"])
+    return report
+
+
+def plan_for(t: Trial, prefixes: int = 1, clients: int = 1) -> Any:
+    """Returns the plan for clients that each read a key of every prefix."""
+    with ThreadPoolExecutor(1) as pool:
+        report = pool.submit(watch_traffic, t)
+        while not report.done():
+            for client in range(clients):
+                t.link.ask("CLIENT", "SETNAME", f"client{client}")
+                t.link.ask("MGET", *(f"p{number}:key" for number in range(prefixes)))
+            time.sleep(0.05)
+    return report.result()
+
+
+@stated.PLAN_TIME.case(None, single=True)
+def the_longest_traffic_watch(t: Trial, size: int) -> None:
+    longest, longer = t.http(), t.http()
+    longest.request("POST", PLAN, to_json({"watch_ms": size * 1000}))
+    longer.request("POST", PLAN, to_json({"watch_ms": size * 1000 + 1}))
+    assert longer.getresponse().status == 400
+    assert not select.select([longest.socket], [], [], 1)[0], "the longest watch was refused"
+
+
+@stated.PLAN_WATCHES.case("already runs")
+def concurrent_traffic_watches(t: Trial, size: int) -> None:
+    with ThreadPoolExecutor(size) as pool:
+        list(pool.map(watch_traffic, [t] * size))
+
+
+@stated.PLAN_GROUPS.case("busiest groups")
+def a_plan_with_many_groups(t: Trial, size: int) -> None:
+    report = plan_for(t, prefixes=size)
+    if len(report["groups"]) < size:
+        raise Refusal(" ".join(report["warnings"]))
+
+
+@stated.PLAN_CLIENTS.case("omits clients")
+def a_plan_with_many_clients(t: Trial, size: int) -> None:
+    (group,) = (it for it in plan_for(t, clients=size)["groups"] if "p0:" in it["text"])
+    if len(group["clients"]) < size:
+        raise Refusal("the plan omits clients")
+
+
+# The slack leaves room for the keys of other clients.
+@stated.PLAN_PREFIXES.case("too many prefixes", slack=4)
+def a_plan_with_many_prefixes(t: Trial, size: int) -> None:
+    report = plan_for(t, prefixes=size)
+    if not any(prefix["prefix"] for group in report["groups"] for prefix in group["prefixes"]):
+        raise Refusal(" ".join(report["warnings"]))
 
 
 @stated.ADMIN_BODY.case("413", short=True)

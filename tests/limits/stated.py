@@ -184,6 +184,11 @@ MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", 
                         "it needs a cluster of its own"))
 PREFIXES = limit("prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
 PREFIX_BYTES = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))
+PLAN_TIME = limit("plan-time", "3,600", ONLY_HTTP, "", Place("reference/shard-plan", "seconds"))
+PLAN_WATCHES = limit("plan-watches", "4", ONLY_HTTP, "", Place("reference/shard-plan", "watches at a time"))
+PLAN_GROUPS = limit("plan-groups", "32", ONLY_HTTP, "", Place("reference/shard-plan", "busiest groups"))
+PLAN_CLIENTS = limit("plan-clients", "8", ONLY_HTTP, "", Place("reference/shard-plan", "clients each"))
+PLAN_PREFIXES = limit("plan-prefixes", "1,024", ONLY_HTTP, "", Place("reference/shard-plan", "With more than"))
 NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "The name of this node"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.

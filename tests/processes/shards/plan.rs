@@ -1,10 +1,11 @@
-//! Tests that `quorate shard plan` combines the traffic of all nodes.
+//! Tests that `quorate shard plan` and the check before a split see the traffic of all nodes.
 
 use std::thread;
 
+use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
-use crate::quorate::{refused, run};
+use crate::quorate::{done, refused, run};
 
 #[test]
 fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
@@ -32,4 +33,25 @@ fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
         let text = refused(&args);
         if text.contains(&expected) { Ok(()) } else { Err(text) }
     });
+}
+
+#[test]
+fn a_split_that_would_break_a_request_is_refused_with_the_client_the_command_and_the_keys() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    let mut client = connect(addr).unwrap();
+    command(&["CLIENT", "SETNAME", "mailer"]).exec(&mut client).unwrap();
+    let args = ["shard", "split", "--prefix", "a:", "--watch", "1s", "--yes", "--addr", addr];
+    until("the refusal names the request", LONG, || {
+        let text = thread::scope(|scope| {
+            let splitting = scope.spawn(|| refused(&args));
+            while !splitting.is_finished() {
+                command(&["SUNION", "a:1", "b:1"]).exec(&mut client).unwrap();
+            }
+            splitting.join().unwrap()
+        });
+        let parts = ["name=mailer", r#"sent SUNION with "a:1" and "b:1""#, "--force"];
+        if parts.iter().all(|part| text.contains(part)) { Ok(()) } else { Err(text) }
+    });
+    assert!(done(&["shard", "list", "--addr", addr]).contains("no shards"));
 }

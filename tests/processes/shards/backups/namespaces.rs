@@ -13,7 +13,7 @@ use crate::shards::machines::alone;
 
 #[track_caller]
 fn force(cluster: &Cluster, line: &str) {
-    order(cluster, &Vec::from_iter(line.split(' ').chain(["--yes", "--force"])));
+    order(cluster, &Vec::from_iter(line.split(' ').chain(["--force", "--watch", "1ms"])));
 }
 
 #[test]
