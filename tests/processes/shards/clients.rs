@@ -245,7 +245,7 @@ fn cluster_clients_see_one_master_with_replicas_and_may_send_functions_to_each_n
             let ranges = servers(&cluster, node)?;
             let is_led = ranges.iter().all(|it| it.len() == 3 && it[0] == cluster.addr(leader));
             let info: String = cluster.ask(node, &["INFO", "replication"]);
-            let has_role = info.contains("role:master") == (node == leader);
+            let has_role = info.contains("role:master");
             if is_led && has_role { Ok(()) } else { Err(format!("{ranges:?} {info}")) }
         });
         // A client with an outdated map can treat any node as the master.

@@ -79,10 +79,16 @@ fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first()
         plan(&["EVAL s 1 bull:sms:wait -> GET bull:sms:1", mail, mail]),
         "quorate shard split --prefix bull:mail:, quorate shard split --prefix bull:sms:"
     );
-    assert_eq!(plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]), "quorate shard split --prefix rq:");
+    assert_eq!(
+        plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]),
+        "quorate shard split --prefix rq:"
+    );
     assert_eq!(plan(&["GET rq:worker:w"]), "quorate shard split --prefix rq:");
     assert_eq!(plan(&["GET :1:page", "GET :1:views:home"]), "quorate shard split --prefix :1:");
-    assert_eq!(plan(&["3/GET queues", "3/GET queue:default", "GET x"]), "quorate shard split --database 3");
+    assert_eq!(
+        plan(&["3/GET queues", "3/GET queue:default", "GET x"]),
+        "quorate shard split --database 3"
+    );
 }
 
 #[test]
@@ -109,14 +115,23 @@ fn a_cache_is_spread_only_if_its_requests_permit_that() {
 
 #[test]
 fn keys_that_are_already_spread_get_no_command() {
-    assert_eq!(plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]), "quorate shard split --database 2");
+    assert_eq!(
+        plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]),
+        "quorate shard split --database 2"
+    );
 }
 
 #[test]
 fn ids_do_not_overflow_the_table_and_an_overflow_leaves_only_databases() {
     for (pattern, expected) in [
-        ("GET session:#", "quorate shard split --prefix session:, quorate shard split --database 1"),
-        ("GET user:u#:name", "quorate shard split --prefix user:, quorate shard split --database 1"),
+        (
+            "GET session:#",
+            "quorate shard split --prefix session:, quorate shard split --database 1",
+        ),
+        (
+            "GET user:u#:name",
+            "quorate shard split --prefix user:, quorate shard split --database 1",
+        ),
         ("GET t#:name", "quorate shard split --database 1"),
     ] {
         let lines = Vec::from_iter((0..1100).map(|n| pattern.replace('#', &n.to_string())));

@@ -25,7 +25,7 @@ const DISABLED: &str =
 impl Server {
     /// Returns true if Cluster clients see the leaders of the shards as masters
     /// (`docs/decisions/0082`). Version 0.4.0 always reports that map, and all nodes must agree.
-    pub(crate) fn routes_directly(&self, status: &Status) -> bool {
+    fn routes_directly(&self, status: &Status) -> bool {
         self.is_cluster_mode
             && !status.shards.is_empty()
             && (self.has_direct_routing || status.format < NAMESPACES_FORMAT)

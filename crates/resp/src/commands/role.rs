@@ -36,13 +36,13 @@ fn offset(index: u64) -> i64 {
 }
 
 impl Server {
-    /// The replicas of this node; `None` if it is no master. With direct routing, every node is a
-    /// master without replicas.
+    /// The replicas of this node; `None` if it is no master. To clients of Cluster, every machine
+    /// with shards is a master without replicas.
     pub(crate) fn replicas<'a>(
         &self,
         status: &'a Status,
     ) -> Option<impl Iterator<Item = &'a MemberStatus> + use<'a>> {
-        let is_alone = self.routes_directly(status);
+        let is_alone = self.is_cluster_mode && !status.shards.is_empty();
         let others = status.members.iter().filter(move |it| it.node != status.node && !is_alone);
         (is_alone || status.role == Role::Leader).then_some(others)
     }

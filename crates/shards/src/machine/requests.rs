@@ -126,9 +126,9 @@ impl ShardRequest {
             }
             Self::KeptBytes => {
                 let node = node.clone();
-                Box::pin(async move {
-                    output.put(codec::encode_size(node.kept_bytes().await?)).await
-                })
+                Box::pin(
+                    async move { output.put(codec::encode_size(node.kept_bytes().await?)).await },
+                )
             }
             Self::Part(request) => Box::pin(request.serve(node.clone(), output)),
             Self::KeyEvents(start) => {
