@@ -63,6 +63,10 @@ pub(super) struct Part {
     /// The layout from which the part was made, if that layout has namespaces.
     pub(super) routed_with: Option<Rc<Layout>>,
     pub(super) side: Side,
+    /// If the part replaces a part of the default namespace: the scope of the first such part. A
+    /// new namespace can widen a request's scope, but later requests outside the original scope may
+    /// already have run, and must not count as having overtaken this part.
+    pub(super) original_scope: Option<Scope>,
     pub(super) state: State,
     /// The routing table version when the part was last sent. A rejected part is retried only after
     /// the version has changed.
@@ -82,6 +86,7 @@ impl Part {
             target,
             routed_with: None,
             side: Side::Parent,
+            original_scope: None,
             state: State::Held,
             routes_version: 0,
             forbids_stale_read: false,
@@ -148,9 +153,11 @@ impl Part {
     }
 
     /// Carries the retry state of an `outdated` part over to this part, which replaces it.
-    pub(super) fn replacing(self, outdated: &Self) -> Self {
-        let &Self { routes_version, forbids_stale_read, .. } = outdated;
-        Self { routes_version, forbids_stale_read, ..self }
+    pub(super) fn inherit(&mut self, outdated: &Self) {
+        self.routes_version = outdated.routes_version;
+        self.forbids_stale_read = outdated.forbids_stale_read;
+        let replaced = outdated.scope().filter(|full| full.namespace == NamespaceId::DEFAULT);
+        self.original_scope = outdated.original_scope.or(replaced.map(|full| full.scope));
     }
 
     /// Changes the state from `Held` to `Sent`.

@@ -122,7 +122,7 @@ impl ScatterGather {
         let mut more = Vec::new();
         for part in self.parts.iter_mut().filter(|part| part.is_held() && !part.is_valid_in(layout))
         {
-            let new = match &part.target {
+            let mut new = match &part.target {
                 _ if !layout.has_shards() => continue,
                 PartScope::Keys(_, positions) => {
                     let mut keys = divide::keys_of(work);
@@ -138,8 +138,8 @@ impl ScatterGather {
                     scan::parts(layout, &scan.as_call(), Some(part))
                 }
             };
-            let mut new =
-                Vec::from_iter(new.into_iter().map(|new| new.replacing(part))).into_iter();
+            new.iter_mut().for_each(|new| new.inherit(part));
+            let mut new = new.into_iter();
             if let Some(first) = new.next() {
                 *part = first;
             }

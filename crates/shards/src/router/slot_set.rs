@@ -7,18 +7,18 @@ use std::rc::Rc;
 
 use quorate_api::namespace::{NamespaceId, SLOTS_ONLY};
 use quorate_api::scope::Scope;
-use quorate_api::shards::ShardId;
+use quorate_api::shards::{ShardId, Slots};
 use quorate_api::slot::SLOTS;
 use quorate_node::planted::{self, Planted};
 
 use super::layout::Layout;
 use super::part::{Part, PartScope, Side};
 
-/// A pseudo-slot that represents all keys in databases 1 to 15.
-const DATABASES: u16 = SLOTS;
-/// A pseudo-slot that represents the root group's data.
-const ROOT: u16 = SLOTS + 1;
+/// A namespace has one bit for each slot of database 0, then one bit for each slot of all other
+/// databases together, and finally this bit for the root group's data.
+const ROOT: u16 = 2 * SLOTS;
 const WORDS: usize = ROOT as usize / 64 + 1;
+const OTHER_DATABASES: RangeInclusive<u16> = SLOTS..=ROOT - 1;
 
 /// A bit set with one bit per hash slot of each namespace. A planned namespace already has its own
 /// bits, so that requests for the keys that stay do not wait for the split.
@@ -27,41 +27,53 @@ pub(super) struct SlotSet {
     words: BTreeMap<NamespaceId, Vec<u64>>,
 }
 
-/// Returns the slots, including pseudo-slots, that a request with `scope` may access.
+/// Returns the bits that a request with `scope` may access in the default namespace.
 pub(super) fn slots_of(scope: Scope) -> RangeInclusive<u16> {
     match scope {
         Scope::Slots { first, last } => first..=last,
-        Scope::Shard { .. } | Scope::Whole => 0..=DATABASES,
-        Scope::Databases => DATABASES..=DATABASES,
+        Scope::Shard { .. } | Scope::Whole => 0..=ROOT - 1,
+        Scope::Databases => OTHER_DATABASES,
         Scope::Root => ROOT..=ROOT,
     }
 }
 
-/// Returns the slots that `part` accesses in `namespace`, as pairs of a word index and a bit mask.
-fn bits(part: &Part, namespace: NamespaceId) -> impl Iterator<Item = (usize, u64)> {
-    let (single_range, shard_slots) = match &part.target {
-        _ if namespace != part.namespace() => (Some(slots_of(Scope::Whole)), None),
-        PartScope::One(full) | PartScope::Keys(full, _) => (Some(slots_of(full.scope)), None),
+/// Returns the bits that `part` accesses in each of its namespaces.
+fn ranges(part: &Part) -> Vec<RangeInclusive<u16>> {
+    let mut ranges = match &part.target {
+        PartScope::One(full) | PartScope::Keys(full, _) => vec![slots_of(full.scope)],
         PartScope::Shard(layout) => {
-            let databases = (part.shard == ShardId::FIRST).then_some(DATABASES..=DATABASES);
-            (databases, layout.map.slots(part.shard))
+            let slots = layout.map.slots(part.shard).into_iter().flat_map(Slots::ranges);
+            let databases = (part.shard == ShardId::FIRST).then_some(OTHER_DATABASES);
+            slots.cloned().chain(databases).collect()
         }
-        PartScope::Unscoped { has_keys: true } => (Some(0..=DATABASES), None),
-        PartScope::Unscoped { has_keys: false } => (Some(ROOT..=ROOT), None),
+        PartScope::Unscoped { has_keys: true } => vec![slots_of(Scope::Whole)],
+        PartScope::Unscoped { has_keys: false } => vec![slots_of(Scope::Root)],
     };
-    shard_slots
-        .into_iter()
-        .flat_map(|slots| slots.ranges().iter().cloned())
-        .chain(single_range)
-        .flat_map(|range| {
-            let first = usize::from(*range.start());
-            let last = usize::from(*range.end());
-            (first / 64..=last / 64).map(move |index| {
-                let low = first.saturating_sub(index * 64);
-                let high = (last - index * 64).min(63);
-                (index, (u64::MAX << low) & (u64::MAX >> (63 - high)))
-            })
+    // Outside the default namespace, slots apply to every database.
+    if part.namespace() != NamespaceId::DEFAULT {
+        let slots = ranges.clone().into_iter().filter(|range| *range.end() < SLOTS);
+        ranges.extend(slots.map(|range| range.start() + SLOTS..=range.end() + SLOTS));
+    }
+    if let Some(limit) = part.original_scope.map(slots_of) {
+        for range in &mut ranges {
+            *range = *range.start().max(limit.start())..=*range.end().min(limit.end());
+        }
+        ranges.retain(|range| !range.is_empty());
+    }
+    ranges
+}
+
+/// Returns the [`ranges`] of `part` as pairs of a word index and a bit mask.
+fn bits(part: &Part) -> impl Iterator<Item = (usize, u64)> {
+    ranges(part).into_iter().flat_map(|range| {
+        let first = usize::from(*range.start());
+        let last = usize::from(*range.end());
+        (first / 64..=last / 64).map(move |index| {
+            let low = first.saturating_sub(index * 64);
+            let high = (last - index * 64).min(63);
+            (index, (u64::MAX << low) & (u64::MAX >> (63 - high)))
         })
+    })
 }
 
 /// Returns the current and planned namespaces of `layout` whose keys `part` may access.
@@ -98,7 +110,7 @@ impl SlotSet {
         }
         for namespace in namespaces_of(part, &self.layout) {
             let words = self.words.entry(namespace).or_insert_with(|| vec![0; WORDS]);
-            for (index, bits) in bits(part, namespace) {
+            for (index, bits) in bits(part) {
                 if let Some(word) = words.get_mut(index) {
                     *word |= bits;
                 }
@@ -110,8 +122,7 @@ impl SlotSet {
     pub(super) fn overlaps(&self, part: &Part) -> bool {
         let overlaps_in = |namespace| {
             let Some(words) = self.words.get(&namespace) else { return false };
-            bits(part, namespace)
-                .any(|(index, bits)| words.get(index).is_some_and(|word| word & bits != 0))
+            bits(part).any(|(index, bits)| words.get(index).is_some_and(|word| word & bits != 0))
         };
         !self.words.is_empty() && namespaces_of(part, &self.layout).into_iter().any(overlaps_in)
     }

@@ -231,19 +231,20 @@ impl Submission {
         if !self.parts.all().iter().any(needs_reroute) {
             return;
         }
-        match (&mut self.parts, &saved.work) {
-            (Parts::Many(scatter), work) => scatter.reroute(layout, work),
-            (Parts::One(part), _) if matches!(part.target, PartScope::Shard(_)) => {
-                *part = Part::for_shard(layout, part.shard).replacing(part);
+        let outdated = match &mut self.parts {
+            Parts::Many(scatter) => return scatter.reroute(layout, &saved.work),
+            Parts::One(part) => part,
+        };
+        let routed = match outdated.target {
+            PartScope::Shard(_) => Ok(Parts::One(Part::for_shard(layout, outdated.shard))),
+            _ => Parts::route(&saved.work, routes),
+        };
+        match routed {
+            Ok(mut parts) => {
+                parts.all_mut().iter_mut().for_each(|part| part.inherit(outdated));
+                self.parts = parts;
             }
-            (parts, work) => match Parts::route(work, routes) {
-                Ok(mut new) => {
-                    let routes_version = parts.all().first().map_or(0, |part| part.routes_version);
-                    new.all_mut().iter_mut().for_each(|part| part.routes_version = routes_version);
-                    *parts = new;
-                }
-                Err(rejection) => *self = Self::rejected(Ok(rejection)),
-            },
+            Err(rejection) => *self = Self::rejected(Ok(rejection)),
         }
     }
 }
