@@ -159,6 +159,11 @@ impl ClusterOverview {
         is_confirmed.then_some(reason)
     }
 
+    /// Returns true if `group` has keys on the cache list that the policy can evict.
+    pub(super) fn is_cache(&self, group: &Status) -> bool {
+        self.root.eviction.policy.evicts() && group.can_evict_caches == Some(true)
+    }
+
     fn host(&self, machine: &MemberStatus, policy: &MemberPolicy) -> Host {
         let name = &machine.id;
         let load = self.table.loads.get(&machine.id);
@@ -183,15 +188,17 @@ impl ClusterOverview {
         // Ignore the memory limit if the eviction policy can evict any key. Such a cache is
         // normally full, and the existing shards evict keys to free memory for a new shard.
         let eviction = self.root.eviction.policy;
-        let can_evict = eviction.evicts() && !eviction.is_volatile();
+        let has_cache_list = self.root.can_evict_caches.is_some();
+        let can_evict = eviction.evicts() && !eviction.is_volatile() && !has_cache_list;
         let limit = if can_evict { u64::MAX } else { load.max_memory_bytes };
         let memory_bytes = limit - limit / MEMORY_RESERVE_DIVISOR;
+        let root_bytes = if self.is_cache(&self.root) { 0 } else { load.root_bytes };
         Host {
             zone: machine.zone.clone(),
             eligibility,
             is_unreported,
             successor,
-            memory_bytes: memory_bytes.saturating_sub(load.root_bytes),
+            memory_bytes: memory_bytes.saturating_sub(root_bytes),
             disk_bytes: load.free_disk_bytes.saturating_add(load.disk_bytes),
         }
     }
@@ -208,6 +215,7 @@ impl ClusterOverview {
             let status = self.table.shards.get(&id).map(|row| &*row.status);
             let shard = Shard {
                 bytes: status.map_or(0, data_size),
+                is_cache: status.is_some_and(|status| self.is_cache(status)),
                 voters: self.voters(id),
                 replicas: status
                     .iter()
@@ -225,5 +233,46 @@ impl ClusterOverview {
             cluster.shards.insert(id, shard);
         }
         cluster
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::eviction::EvictionOrder::Lru;
+    use quorate_api::eviction::EvictionPolicy;
+    use quorate_api::placement::MachineLoad;
+    use quorate_node::shards::Row;
+
+    use super::*;
+    use crate::machine::votes::tests::overview;
+
+    #[test]
+    fn with_a_cache_list_only_shards_that_cannot_evict_must_fit_into_memory() {
+        for (policy, can_evict_caches, fits) in [
+            (EvictionPolicy::AllKeys(Lru), None, true),
+            (EvictionPolicy::AllKeys(Lru), Some(true), true),
+            (EvictionPolicy::AllKeys(Lru), Some(false), false),
+            (EvictionPolicy::Volatile(Lru), Some(true), true),
+            (EvictionPolicy::Volatile(Lru), Some(false), false),
+            (EvictionPolicy::NoEviction, Some(true), false),
+        ] {
+            let mut view = overview("A B C", "a b lost");
+            view.root.eviction.policy = policy;
+            view.root.can_evict_caches = can_evict_caches.and(Some(false));
+            let table = Arc::make_mut(&mut view.table);
+            let load = MachineLoad {
+                max_memory_bytes: 1000,
+                free_disk_bytes: u64::MAX,
+                ..MachineLoad::default()
+            };
+            table.loads.extend(view.root.members.iter().map(|it| (it.id.clone(), load.clone())));
+            let full = Status { engine_payload_bytes: 1000, can_evict_caches, ..Status::default() };
+            table.shards.insert(ShardId::FIRST, Row { status: full.into(), ..Row::default() });
+            let mut cluster = view.cluster();
+            let can_split = cluster.machines_for_child(&cluster.shards[&ShardId::FIRST]).is_ok();
+            cluster.repair();
+            let has_healed = cluster.placement().concat().iter().any(|name| name == "c");
+            assert_eq!((can_split, has_healed), (fits, fits), "{policy:?}, {can_evict_caches:?}");
+        }
     }
 }

@@ -62,6 +62,9 @@ pub(super) struct Host {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
     pub(super) bytes: u64,
+    /// True if the shard has evictable keys on the cache list. Such a shard grows to fill the free
+    /// memory and shrinks on demand, so its size does not count against a memory limit.
+    pub(super) is_cache: bool,
     pub(super) voters: Vec<String>,
     /// The nodes that currently store a replica of the shard, as voters or learners.
     pub(super) replicas: Vec<String>,
@@ -88,6 +91,18 @@ pub(super) struct Cluster {
 struct Load {
     count: u64,
     bytes: u64,
+    /// The part of `bytes` that counts against a memory limit.
+    kept_bytes: u64,
+}
+
+impl Load {
+    fn with(self, shard: &Shard) -> Self {
+        Self {
+            count: self.count + 1,
+            bytes: self.bytes + shard.bytes,
+            kept_bytes: self.kept_bytes + if shard.is_cache { 0 } else { shard.bytes },
+        }
+    }
 }
 
 /// One change to the placement: the shard, the voter to remove, and the voter to add.
@@ -116,18 +131,17 @@ impl Host {
         }
     }
 
-    /// Returns the reason why this node cannot store a shard of size `bytes` in addition to `load`,
-    /// or `None` if the shard fits.
-    fn rejection_reason(&self, load: Load, bytes: u64) -> Option<&'static str> {
-        let count = load.count + 1;
-        let bytes = load.bytes + bytes;
+    /// Returns the reason why this node cannot store `shard` in addition to `load`, or `None` if
+    /// the shard fits.
+    fn rejection_reason(&self, load: Load, shard: &Shard) -> Option<&'static str> {
+        let Load { count, bytes, kept_bytes } = load.with(shard);
         // Each shard needs disk space for two snapshots and a Raft log of the minimum size.
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
         let checks = [
             (self.is_unreported, NOT_REPORTED),
             (self.eligibility != Eligibility::Eligible, "is unreachable"),
             (count > MACHINE_SHARDS_MAX as u64, "has the maximum number of shards per node"),
-            (bytes > self.memory_bytes, INSUFFICIENT_MEMORY),
+            (kept_bytes > self.memory_bytes, INSUFFICIENT_MEMORY),
             (disk_bytes > self.disk_bytes, INSUFFICIENT_DISK),
         ];
         checks.into_iter().find(|(has_failed, _)| *has_failed).map(|(_, why)| why)
@@ -137,11 +151,7 @@ impl Host {
 /// Read-only queries about the placement: node load, capacity and zone distribution.
 impl Cluster {
     fn load(&self, includes: impl Fn(&Shard) -> bool) -> Load {
-        let add = |sum: Load, shard: &Shard| Load {
-            count: sum.count + 1,
-            bytes: sum.bytes + shard.bytes,
-        };
-        self.shards.values().filter(|shard| includes(shard)).fold(Load::default(), add)
+        self.shards.values().filter(|shard| includes(shard)).fold(Load::default(), Load::with)
     }
 
     /// Returns the load that the node `name` will have once all shards match the placement.
@@ -163,7 +173,7 @@ impl Cluster {
     }
 
     fn weight(&self, name: &str, base_weight: u64) -> u64 {
-        let Load { count, bytes } = self.planned_load(name);
+        let Load { count, bytes, .. } = self.planned_load(name);
         bytes + count * base_weight
     }
 
@@ -215,7 +225,7 @@ impl Cluster {
     fn targets<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = &'a str> {
         let others = self.candidates(shard);
         let fitting = others.filter(|(name, host)| {
-            host.rejection_reason(self.planned_load(name), shard.bytes).is_none()
+            host.rejection_reason(self.planned_load(name), shard).is_none()
         });
         fitting.map(|(name, _)| name)
     }
@@ -228,7 +238,7 @@ impl Cluster {
     /// load. Returns `None` if no candidate is rejected.
     fn describe_rejections(&self, shard: &Shard, load: impl Fn(&str) -> Load) -> Option<String> {
         let rejection = |(name, host): (&str, &Host)| {
-            Some((host.rejection_reason(load(name), shard.bytes)?, name.to_owned()))
+            Some((host.rejection_reason(load(name), shard)?, name.to_owned()))
         };
         let mut rejections = Vec::from_iter(self.candidates(shard).filter_map(rejection));
         rejections.sort_by_key(|(why, _)| Reverse(*why));
@@ -265,9 +275,9 @@ impl Cluster {
     /// Returns the reason why the node `name` cannot store all shards, as a learner must. Returns
     /// `None` if the shards fit, or if the node is unavailable or ineligible and so is not checked.
     pub(super) fn learner_rejection_reason(&self, name: &str) -> Option<&'static str> {
-        let mut sizes = self.shards.values().take(MACHINE_SHARDS_MAX).map(|shard| shard.bytes);
-        let first = sizes.next()?;
-        let others = Load { count: sizes.len() as u64, bytes: sizes.sum() };
+        let mut shards = self.shards.values().take(MACHINE_SHARDS_MAX);
+        let first = shards.next()?;
+        let others = shards.fold(Load::default(), Load::with);
         self.hosts
             .get(name)
             .filter(|host| host.eligibility == Eligibility::Eligible)?
@@ -283,20 +293,21 @@ impl Cluster {
         let Some(host) = self.hosts.get(to) else { return false };
         match moment {
             Moment::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
-            Moment::Now => host.rejection_reason(self.peak_load(to), shard.bytes).is_none(),
+            Moment::Now => host.rejection_reason(self.peak_load(to), shard).is_none(),
             Moment::Later if host.eligibility == Eligibility::Unavailable => true,
-            Moment::Later => host.rejection_reason(self.planned_load(to), shard.bytes).is_none(),
+            Moment::Later => host.rejection_reason(self.planned_load(to), shard).is_none(),
         }
     }
 
     /// Chooses the voters of the shard that a split of `parent` creates, as many as `parent` has.
     /// Each node needs capacity for a full copy of `parent`. The parent's own voters are preferred.
     pub(super) fn machines_for_child(&self, parent: &Shard) -> Result<Vec<String>, String> {
-        let mut child = Shard { bytes: parent.bytes, ..Shard::default() };
+        let mut child =
+            Shard { bytes: parent.bytes, is_cache: parent.is_cache, ..Shard::default() };
         let base_weight = self.base_weight();
         while child.voters.len() < parent.voters.len() {
             let fits = |(name, host): &(&str, &Host)| {
-                host.rejection_reason(self.peak_load(name), parent.bytes).is_none()
+                host.rejection_reason(self.peak_load(name), parent).is_none()
             };
             let best =
                 self.candidates(&child).filter(fits).map(|(name, _)| name).min_by_key(|name| {
@@ -462,7 +473,7 @@ impl Cluster {
                 2 * difference >= 3 * (shard.bytes + base_weight)
                     && shard.has_voter(from)
                     && !shard.has_voter(to)
-                    && host.rejection_reason(load, shard.bytes).is_none()
+                    && host.rejection_reason(load, shard).is_none()
                     && self.zone_cost(shard, Some(from), Some(to))
                         <= self.zone_cost(shard, None, None)
             };

@@ -130,7 +130,10 @@ fn put_row(out: &mut Vec<u8>, row: &Row) {
     let Row { status: it, successors, lacks_copy, is_in_split, confirmed, .. } = row;
     put_bytes(out, it.id.as_bytes());
     let is_on_disk = it.engine == EngineKind::Disk.name();
-    put_flags(out, &[*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage, *is_in_split]);
+    // Only a cluster with a cache list, and therefore with format 5, sets this flag.
+    let is_cache = it.can_evict_caches == Some(true);
+    let flags = [*lacks_copy, is_on_disk, it.holds_expiry, it.has_garbage, *is_in_split, is_cache];
+    put_flags(out, &flags);
     let role = ROLES.iter().position(|role| *role == it.role).unwrap_or_default();
     put_numbers(out, &[*confirmed, role as u64, it.node, it.term, it.leader, it.last_leader]);
     put_numbers(out, &[it.commit, it.applied, it.digest, it.writes]);
@@ -154,13 +157,15 @@ fn put_row(out: &mut Vec<u8>, row: &Row) {
 
 fn read_row(reader: &mut Reader) -> Result<Row, DecodeError> {
     let id = reader.text()?;
-    let [lacks_copy, is_on_disk, holds_expiry, has_garbage, is_in_split] = read_flags(reader)?;
+    let [lacks_copy, is_on_disk, holds_expiry, has_garbage, is_in_split, is_cache] =
+        read_flags(reader)?;
     let confirmed = reader.varint()?;
     let mut status = Status {
         id,
         engine: if is_on_disk { EngineKind::Disk } else { EngineKind::Memory }.name(),
         holds_expiry,
         has_garbage,
+        can_evict_caches: is_cache.then_some(true),
         role: *ROLES.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?,
         node: reader.varint()?,
         term: reader.varint()?,

@@ -14,7 +14,7 @@ fn cluster(zones: &[&str], shards: u16) -> Cluster {
         (format!("n{number}"), Host { zone, memory_bytes, disk_bytes, ..Host::default() })
     };
     let voters = ["n0", "n1", "n2"].map(str::to_owned).to_vec();
-    let shard = Shard { bytes: GIB, replicas: voters.clone(), voters, is_pinned: false };
+    let shard = Shard { bytes: GIB, replicas: voters.clone(), voters, ..Shard::default() };
     let shards = (1..=shards).map(|id| (ShardId(id), shard.clone())).collect();
     Cluster {
         hosts: zones.iter().enumerate().map(host).collect(),
@@ -154,7 +154,7 @@ fn check(before: &Cluster, after: &Cluster) -> Result<(), String> {
     ensure(after.moves_to(&self::after(after, Cluster::balance)).is_empty(), "no rest")?;
     for to in moves.iter().filter_map(|it| it.to.as_ref()) {
         let host = &after.hosts[to];
-        let Load { count, bytes } = after.planned_load(to);
+        let Load { count, bytes, .. } = after.planned_load(to);
         let fits = count <= 64 && bytes <= host.memory_bytes && 2 * bytes <= host.disk_bytes;
         ensure(fits && host.eligibility == Eligibility::Eligible, "a target has no room")?;
     }
