@@ -111,7 +111,15 @@ impl Node {
             let change = Change { steps, context: Note::OfSplit(step).encode() };
             driver.membership.propose_change(&mut driver.replica, &change, reply_sender);
         });
-        answer.await == Ok(Ok(AdminReply::Done))
+        let is_applied = answer.await == Ok(Ok(AdminReply::Done));
+        if is_applied {
+            match self.split_report().map(|report| report.stage) {
+                Some(Stage::Joining) => tracing::info!("the new shard is copying its parent"),
+                Some(Stage::Made { .. }) => tracing::info!("the new shard is forking"),
+                Some(Stage::Ended | Stage::Cancelled | Stage::Forked { .. }) | None => {}
+            }
+        }
+        is_applied
     }
 
     /// Waits up to an election timeout for the split's learners to confirm that they have applied
