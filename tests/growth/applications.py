@@ -1,6 +1,5 @@
 """Applies the commands of `quorate shard plan` while real job queues and a full cache run with their default settings."""
 
-import collections
 import contextlib
 import os
 import re
@@ -8,7 +7,6 @@ import shlex
 import signal
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -17,6 +15,7 @@ from jobs.trial import INSTALLED, install
 from kit import Failed, Node, http_, output_of, until
 
 from .machines import Machines, clock
+from .split_steps import STEPS, kill_in_step
 
 PROGRAMS = Path(__file__).resolve().with_name("programs")
 # The database of each application, and one of its keys.
@@ -28,9 +27,6 @@ MAX_MEMORY = "32mb"
 PAGES_MAX = 4200
 # With default settings, these workers drop a job if their connection breaks while they fetch the job, also with Redis.
 UNRELIABLE_WORKERS = ["rq", "celery", "sidekiq"]
-SPLIT_STEPS = ["planned", "copying", "forking", "cleaning"]
-# A split continues while its victim restarts, so this limit leaves the later steps of later splits a chance.
-KILLS_PER_STEP = 2
 # BullMQ needs up to 90 seconds to retry the job of a disconnected worker.
 JOB_SECONDS_MAX = 180
 ANY_ERROR = re.compile("ERROR|Error|Traceback|CROSSSLOT")
@@ -91,7 +87,7 @@ class Trial:
         self.with_kills = with_kills
         self.node = machines.members[0]
         self.applications = {name: Application(name, machines.members[at % 3]) for at, name in enumerate(KEYS)}
-        self.kills: collections.Counter[str] = collections.Counter()
+        self.steps_to_kill = list(STEPS) if with_kills else []
 
     def quorate(self, *words: str) -> str:
         print(f"{clock()} quorate {shlex.join(words)}")
@@ -141,7 +137,7 @@ class Trial:
         for line in plan.splitlines():
             if line.strip().startswith("quorate shard "):
                 words = [*shlex.split(line, comments=True)[1:], "--yes", "--watch", "3s"]
-                if self.with_kills:
+                if self.steps_to_kill:
                     self.split_with_kills(words)
                 else:
                     self.quorate(*words)
@@ -149,47 +145,32 @@ class Trial:
                     application.await_progress("sent")
         for application in paused:
             application.start("worker")
-        if self.with_kills:
-            print("kills:", ", ".join(f"{self.kills[step]} while {step}" for step in SPLIT_STEPS))
-            if not self.kills:
-                raise Failed("no node was killed, because no split was observed")
+        if self.steps_to_kill:
+            raise Failed(f"no node was killed in these steps of a split: {', '.join(self.steps_to_kill)}")
 
     def changes(self) -> Any:
         return http_("GET", self.node.port, "/v1/cluster/shards/changes").json()
-
-    def shards(self) -> Any:
-        return http_("GET", self.node.port, "/v1/cluster/shards").json()["shards"]
 
     def is_idle(self) -> bool:
         changes = self.changes()
         return not changes["split"] and not changes["progress"] and changes["wanted_shards"] == len(changes["slots"])
 
     def split_with_kills(self, words: list[str]) -> None:
-        kills_before = self.kills.total()
+        processes = [node.process for node in self.machines.members]
+
         with ThreadPoolExecutor(1) as pool:
             command = pool.submit(self.quorate, *words)
-            while not command.done():
-                changes = self.changes()
-                step = (changes.get("progress") or {}).get("step")
-                if step and self.kills[step] < KILLS_PER_STEP:
-                    self.kill_leader((changes["split"] or {}).get("parent"), step)
-                time.sleep(0.01)
-        if self.kills.total() == kills_before:
+            # A kill can end the command, while the splits continue.
+            finished = pool.submit(until, "the splits finish", self.is_idle, JOB_SECONDS_MAX)
+            while self.steps_to_kill and not finished.done():
+                if step := kill_in_step(self.machines, self.steps_to_kill, finished.done):
+                    self.steps_to_kill.remove(step)
+        if processes == [node.process for node in self.machines.members]:
             command.result()
         elif command.exception():
             # The cluster must finish an accepted order by itself, which `check_layout` verifies.
             print(f"    {command.exception()}")
-        until("the splits finish", self.is_idle, JOB_SECONDS_MAX)
-
-    def kill_leader(self, parent: int | None, step: str) -> None:
-        """Kills and restarts the leader of the shard `parent`, or else of the root group."""
-        leaders = [shard["leader"] for shard in self.shards() if shard["shard"] == parent]
-        victim = next((node for node in self.machines.members if node.name in leaders), None) or self.machines.leader()
-        victim.kill()
-        self.kills[step] += 1
-        print(f"    {clock()} killed {victim.name} in the step {step}")
-        victim.start()
-        self.machines.wait()
+        finished.result()
 
     def shards_of(self, database: int, key: str) -> list[int]:
         """Returns the shards of the key's namespace."""

@@ -43,19 +43,13 @@ impl Capacity {
                 host.memory_bytes = smallest_limit;
             }
         }
-        // A cache is normally full under every policy. The request for a split has already checked
-        // that the keys that eviction must keep fit.
-        if evicts_listed_keys(overview) {
-            for host in cluster.hosts.values_mut() {
-                host.memory_bytes = u64::MAX;
-            }
-        }
         // This node may use the disk engine, which cannot tell how large the data is in memory, so
         // also consider the sizes reported by nodes that have a memory limit.
         let in_memory =
             overview.table.loads.values().filter(|load| load.max_memory_bytes < u64::MAX);
         let bytes = in_memory.map(|load| load.root_bytes).fold(data_size(&overview.root), u64::max);
-        let root = Shard { bytes, voters, ..Shard::default() };
+        let is_cache = overview.is_cache(&overview.root);
+        let root = Shard { bytes, is_cache, voters, ..Shard::default() };
         Self { cluster, root, has_placement: overview.has_placement() }
     }
 
@@ -166,7 +160,8 @@ impl Capacity {
                 }
                 self.root.bytes
             };
-            let child = Shard { bytes, voters, ..Shard::default() };
+            let is_cache = self.cluster.shards.get(&parent).unwrap_or(&self.root).is_cache;
+            let child = Shard { bytes, is_cache, voters, ..Shard::default() };
             let replaced = self.cluster.shards.insert(ShardId(count + 1), child);
             assert!(replaced.is_none(), "shard IDs must be consecutive");
             if count > 0 || wanted_prefixes.is_empty() {

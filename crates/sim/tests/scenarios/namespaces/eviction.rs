@@ -91,6 +91,7 @@ fn a_queue_displaces_the_cache_of_another_shard_while_a_full_node_is_down() {
 fn every_kind_of_split_is_refused_if_the_keys_outside_the_cache_do_not_fit_twice() {
     let sim = &mut with_cache_list(1, "allkeys-lru");
     write_many(sim, "q:", VALUES_MAX * 2 / 3);
+    write_many(sim, "c:", 1);
     sim.run_for(2 * SECOND);
     for command in ["NAMESPACE 1 0/q:", "GROW 2 FORCE", "SPLIT 0-99"] {
         let reply = text(&order(sim, command));
