@@ -98,7 +98,11 @@ fn only_requests_that_need_one_shard_join_prefixes() {
     for line in ["RENAME a:1 b:1", "WATCH a:1; GET b:1", "EVAL s 1 a:1 -> KEYS b:*"] {
         assert_eq!(plan(&[line]), "quorate shard split --prefix a: --prefix b:", "{line}");
     }
-    assert_eq!(plan(&["EVAL s 2  a:1 -> GET a:2"]), "split --prefix a:", "an empty declared key");
+    assert_eq!(
+        plan(&["EVAL s 2  a:1 -> GET a:2"]),
+        "quorate shard split --prefix a:",
+        "an empty declared key"
+    );
     assert_eq!(plan(&["SWAPDB 1 2"]), "quorate shard split --database 1 --database 2");
     for line in ["EVAL s 0 -> GET a:1", "EVAL s 1 b:1 -> KEYS *", "GET a:1; EVAL s 0"] {
         assert_eq!(plan(&["GET a:1", line]), "", "{line}");

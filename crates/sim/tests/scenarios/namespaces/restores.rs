@@ -18,13 +18,13 @@ use quorate_sim::world::Kill;
 
 use super::splits::with_two_shards;
 use super::{
-    DATABASES, SECOND, administer, assert_filled, assert_reply, await_format, fill, keys, settle,
-    split_off,
+    DATABASES, SECOND, administer, assert_filled, assert_reply, await_format, await_split_entry,
+    fill, keys, settle, split_off,
 };
 use crate::growth_faults::cut_group;
 use crate::random::archive::place::{Place, schedule};
 use crate::sim::Sim;
-use crate::splits::{layout, members, right_when, wait};
+use crate::splits::{layout, right_when, wait};
 use crate::take_over::promote;
 
 const SPLIT: &str = "NAMESPACE 1 0/a: 3/";
@@ -93,20 +93,19 @@ fn a_recovery_at_any_stage_of_a_split_keeps_each_key_once() {
     }
 }
 
-/// Recovers a node whose child has started, while its replica of the parent has missed SPLIT.
+/// Recovers a node whose child has started, while its replica of the parent still has all keys.
 fn recover_with_outdated_parent(seed: u64) {
     let sim = &mut with_two_shards(seed);
     administer(sim, SPLIT);
-    right_when(sim, "all learners have joined", |sim| {
-        members(sim, CHILD).iter().filter(|learner| learner.status().node != 0).count() == 3
-    });
+    // An earlier cut would also stop the node's learner, because the parent dials its learners.
+    await_split_entry(sim);
     sim.group = ShardId::FIRST;
     let survivor = sim.leader().unwrap() % 3 + 1;
     sim.group = ShardId::ROOT;
     cut_group(sim, 1, &[survivor]);
     Progress::Mapped.wait(sim, survivor);
     sim.run_for(SECOND);
-    assert!(Progress::Copying.is_reached(sim, survivor), "the parent should have missed SPLIT");
+    assert!(!Progress::Ended.is_reached(sim, survivor), "the parent should have missed the end");
     stop_all(sim);
     sim.world.wire().heal_all();
     promote(sim, survivor, false);
