@@ -107,14 +107,33 @@ impl Heads {
 
     /// Adds the head of the new separator at `at`. Usually the other heads need not be recomputed.
     pub(super) fn insert(&mut self, separators: &[Key], at: usize) {
-        let new = separators.get(at).map_or(0, |key| head(key.as_slice(), self.common));
-        let mut neighbours = self.heads().iter().skip(at.saturating_sub(1)).take(2);
-        let begins_run = neighbours.any(|other| *other == new);
-        if self.run.is_some() || begins_run || common_bytes(separators) != self.common {
-            return self.set(separators);
+        self.insert_within(separators, at, 0);
+    }
+
+    fn insert_within(&mut self, separators: &[Key], at: usize, depth: usize) {
+        if common_bytes(separators) != self.common {
+            return self.set_within(separators, depth);
         }
+        let new = separators.get(at).map_or(0, |key| head(key.as_slice(), self.common));
         self.lines.insert(at, self.len, new);
         self.len += 1;
+        let start = self.heads().partition_point(|head| *head < new);
+        let end = self.heads().partition_point(|head| *head <= new);
+        let equal = separators.get(start..end).unwrap_or_default();
+        match &mut self.run {
+            Some(run) if run.head == new && common_bytes(equal) == run.heads.common => {
+                run.end = end;
+                run.heads.insert_within(equal, at - start, depth + 1);
+            }
+            // The run remains the longest, but may have moved.
+            Some(run) if equal.len() < run.end - run.start => {
+                let shift = usize::from(new < run.head);
+                run.start += shift;
+                run.end += shift;
+            }
+            None if equal.len() <= BLOCK => {}
+            _ => self.set_within(separators, depth),
+        }
     }
 
     /// Sets the heads of separators that are nested in `depth` runs. The depth is limited because
@@ -365,6 +384,25 @@ mod tests {
     #[test]
     fn a_rank_is_that_of_comparing_whole_keys() {
         ranks_are_those_of_comparing_whole_keys(&keys());
+    }
+
+    #[test]
+    fn inserting_separators_one_by_one_gives_the_same_heads_as_setting_them_at_once() {
+        let keys = keys();
+        for stride in 1..=20 {
+            let mut order = Vec::from_iter(0..keys.len());
+            order.sort_by_key(|index| (index + stride) * stride % 101);
+            let mut separators = Vec::<Key>::new();
+            let mut heads = Heads::new();
+            for key in order.into_iter().map(|index| keys[index].as_slice()) {
+                let at = separators.partition_point(|other| other.as_slice() < key);
+                separators.insert(at, Key::new(key));
+                heads.insert(&separators, at);
+                let mut expected = Heads::new();
+                expected.set(&separators);
+                assert_eq!(format!("{heads:?}"), format!("{expected:?}"), "stride {stride}");
+            }
+        }
     }
 
     #[test]
