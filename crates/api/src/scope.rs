@@ -13,7 +13,7 @@ mod errors;
 mod full;
 mod refused;
 
-pub use self::commands::{matched_start, named_keys, searched_prefixes};
+pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
 pub use self::compound::Denial;
 pub use self::errors::{is_cross_slot, several_slots};
 pub use self::full::FullScope;

@@ -3,18 +3,19 @@
 /// The number of hash slots.
 pub const SLOTS: u16 = 16_384;
 
-/// CRC16-CCITT (XModem), the polynomial 0x1021 that Redis Cluster uses.
-const CRC16: [u16; 256] = crc16_table();
+/// CRC16-CCITT (XModem), the polynomial 0x1021 that Redis Cluster uses. Table `n` has the checksum
+/// of each byte followed by `n` zero bytes, so that one step can process four bytes.
+static CRC16: [[u16; 256]; 4] = [crc16_table(0), crc16_table(1), crc16_table(2), crc16_table(3)];
 
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler, which refuses a bad index")]
 #[expect(clippy::cast_possible_truncation, reason = "at most 255")]
-const fn crc16_table() -> [u16; 256] {
+const fn crc16_table(zeros: usize) -> [u16; 256] {
     let mut table = [0; 256];
     let mut byte = 0;
     while byte < 256 {
         let mut crc = (byte as u16) << 8;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 8 * (1 + zeros) {
             crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
             bit += 1;
         }
@@ -26,10 +27,19 @@ const fn crc16_table() -> [u16; 256] {
 
 #[inline]
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |crc: u16, byte| {
+    let [fourth, third, second, first] = &CRC16;
+    let entry = |table: &[u16; 256], byte: u8| table.get(usize::from(byte)).copied().unwrap_or(0);
+    let (words, rest) = bytes.as_chunks::<4>();
+    let crc = words.iter().fold(0, |crc: u16, word| {
+        let [high, low] = crc.to_be_bytes();
+        entry(first, high ^ word[0])
+            ^ entry(second, low ^ word[1])
+            ^ entry(third, word[2])
+            ^ entry(fourth, word[3])
+    });
+    rest.iter().fold(crc, |crc, byte| {
         let [high, _] = crc.to_be_bytes();
-        let index = usize::from(high ^ byte);
-        (crc << 8) ^ CRC16.get(index).copied().unwrap_or_default()
+        (crc << 8) ^ entry(fourth, high ^ byte)
     })
 }
 

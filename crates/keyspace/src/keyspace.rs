@@ -529,7 +529,9 @@ pub(crate) fn refusal(db: u8, spec: &Spec, args: Args<'_>) -> Option<Reply> {
         return Some(crate::context::stop::wrong_arity(spec.name));
     }
     let too_long = |at: usize| args.at(at).len() > KEY_BYTES_MAX;
-    if spec.key_positions(args).any(too_long) {
+    let has_long_key =
+        if spec.has_single_key() { too_long(1) } else { spec.key_positions(args).any(too_long) };
+    if has_long_key {
         let text = format!("key exceeds maximum allowed size ({KEY_BYTES_MAX} bytes)");
         return Some(Reply::err(text));
     }

@@ -74,7 +74,7 @@ fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
         (Scope::Whole, Some(owner)) => owner.slots.is_all(),
         (Scope::Databases, Some(owner)) => owner.shard == ShardId::FIRST,
         (Scope::Slots { first, last }, Some(owner)) => {
-            owner.slots.ranges().iter().any(|it| it.contains(&first) && it.contains(&last))
+            owner.slots.ranges().iter().any(|it| *it.start() <= first && last <= *it.end())
         }
     };
     if is_owned { Ok(()) } else { Err(Error::moved()) }

@@ -594,6 +594,13 @@ impl Spec {
         .chain(more)
     }
 
+    /// Returns true if the command's only key is its first argument, as for most commands. Hot
+    /// paths use this check to avoid the loop over [`Spec::key_positions`].
+    #[inline]
+    pub fn has_single_key(&self) -> bool {
+        matches!(self.keys, Keys { first: 1, last: 1, stored: 0, counted: 0, behind: None, .. })
+    }
+
     /// Returns the key positions of a command whose arguments determine where its keys are: a range
     /// to traverse in steps, and a range of consecutive keys. This code stays out of line so that
     /// [`Spec::key_positions`], which runs several times per command, is small enough to inline.

@@ -12,6 +12,9 @@ impl Namespaces {
     /// Returns the scope of `key` in the database `db`.
     #[inline]
     pub fn scope_of_key(&self, db: u8, key: &[u8]) -> FullScope {
+        if db == 0 && self.is_slots_only() {
+            return Scope::slot(slot(key)).into();
+        }
         self.scope_in(self.of_key(db, key), db, || slot(key))
     }
 
@@ -63,13 +66,12 @@ impl Namespaces {
     /// Returns the error reply if a cluster with these namespaces does not support the call.
     #[inline]
     pub fn need(&self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Need<FullScope>, Reply> {
-        match rule(spec) {
-            Some(Rule::Keys) => Ok(self.need_of_keys(db, spec, args)),
-            rule => {
-                let rule = rule.unwrap_or(Rule::Refused("it is no command on data"));
-                self.need_by(rule, db, spec, args)
-            }
+        if is_scoped_by_first_key(spec)
+            && let Some(key) = args.get(1)
+        {
+            return Ok(Need::One(self.scope_of_key(db, key)));
         }
+        self.need_by_rule(db, spec, args)
     }
 
     #[inline]
@@ -90,14 +92,8 @@ impl Namespaces {
     }
 
     #[inline(never)]
-    fn need_by(
-        &self,
-        rule: Rule,
-        db: u8,
-        spec: &Spec,
-        args: Args<'_>,
-    ) -> Result<Need<FullScope>, Reply> {
-        Ok(match rule {
+    fn need_by_rule(&self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Need<FullScope>, Reply> {
+        Ok(match rule(spec).unwrap_or(Rule::Refused("it is no command on data")) {
             Rule::Keys => self.need_of_keys(db, spec, args),
             Rule::KeysAndDatabase => self.need_of_transfer(db, spec, args)?,
             Rule::KeysAndPatterns => {
@@ -171,6 +167,12 @@ impl Namespaces {
         }
         Ok(())
     }
+}
+
+/// Returns true if the scope of the command is always the scope of its first argument.
+#[inline]
+pub fn is_scoped_by_first_key(spec: &Spec) -> bool {
+    spec.has_single_key() && matches!(rule(spec), Some(Rule::Keys))
 }
 
 #[inline]

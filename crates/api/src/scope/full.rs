@@ -46,6 +46,7 @@ impl FullScope {
     pub const QUALIFIED: u16 = 0x8000;
 
     /// Returns the smallest scope that contains both scopes, with the version of `self`.
+    #[inline]
     pub fn with(self, other: Self) -> Option<Self> {
         match (self.scope, other.scope) {
             _ if self.namespace != other.namespace => None,

@@ -56,12 +56,13 @@ pub(crate) fn watches_hold(keyspace: &Keyspace, watches: &[Watch]) -> Result<boo
 }
 
 /// Applies one command.
+#[inline]
 pub(crate) fn command(
     keyspace: &mut Keyspace,
     parts: &Parts<'_>,
     command: &Command,
 ) -> Result<Reply, EngineError> {
-    if planted::is(Planted::EvictIgnoresCacheList) && command.spec.id == CommandId::Evict {
+    if command.spec.id == CommandId::Evict && planted::is(Planted::EvictIgnoresCacheList) {
         return keyspace.evict_unlisted(command.db, parts.args(command));
     }
     keyspace.apply(command.db, command.spec, parts.args(command))

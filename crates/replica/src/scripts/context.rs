@@ -9,7 +9,7 @@ use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
 use quorate_api::namespace::Namespaces;
-use quorate_api::scope::{Denial, FullScope};
+use quorate_api::scope::{Denial, FullScope, is_scoped_by_first_key};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_script::Flags as Says;
@@ -123,6 +123,13 @@ impl ScriptContext {
     #[inline(never)]
     fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<Called> {
         let (scope, namespaces) = self.scope.as_ref()?;
+        // Most calls can be admitted without copying their arguments.
+        if is_scoped_by_first_key(spec)
+            && let Some(key) = words.get(1)
+            && scope.with(namespaces.scope_of_key(self.db, key)) == Some(*scope)
+        {
+            return None;
+        }
         let args = OwnedArgs::new(words);
         match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
             Denial { reply, aborts_script: false } => Some(Called::Answered(reply)),

@@ -132,7 +132,9 @@ impl Client {
         for index in 0..submission.parts.all().len() {
             let Some(part) = submission.parts.all().get(index) else { break };
             let Some(upstream) = routes.upstream_for(part.shard) else { break };
-            if !is_misrouted && !routes.may_follow(part, upstream) {
+            // The part was just routed, so only a planned split can make it unsafe to follow.
+            if routes.layout.split.is_some() && !is_misrouted && !routes.may_follow(part, upstream)
+            {
                 self.mode.enforce_order();
             }
             self.sessions.send(routes, upstream, &mut submission, (sequence, index));
