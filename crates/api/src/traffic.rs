@@ -3,12 +3,16 @@
 //! The front-ends report what clients send. The replicas report what scripts call, because a script
 //! that writes runs on its group's leader instead of its client's node.
 
+mod blocked;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use self::blocked::BlockedCommand;
+pub use self::blocked::BlockedGuard;
 use crate::scope::named_keys;
 use crate::{Args, Call, Spec, Transaction};
 
@@ -79,6 +83,8 @@ pub struct Tap(Arc<Shared>);
 struct Shared {
     is_active: AtomicBool,
     observers: Mutex<Observers>,
+    /// The blocked multi-key command of each connection.
+    blocked: Mutex<BTreeMap<u64, BlockedCommand>>,
 }
 
 impl fmt::Debug for Tap {
@@ -88,7 +94,7 @@ impl fmt::Debug for Tap {
 }
 
 impl Tap {
-    /// Returns true if there is an observer. This check is the only cost while nobody watches.
+    /// Returns true if there is an observer.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.0.is_active.load(Ordering::Relaxed)
@@ -114,11 +120,14 @@ impl Tap {
         true
     }
 
-    /// Removes the observer `id`, and returns the observer if it has the type `T`.
+    /// Removes the observer `id`, and returns the observer if it has the type `T`. The observer
+    /// first sees the commands that are still blocked.
     pub fn detach<T: Observer>(&self, id: u64) -> Option<Box<T>> {
         let mut observers = self.observers();
-        let observer: Box<dyn Observer> = observers.remove(&id)?;
+        let mut observer: Box<dyn Observer> = observers.remove(&id)?;
         self.0.is_active.store(!observers.is_empty(), Ordering::Relaxed);
+        drop(observers);
+        self.report_blocked(&mut *observer);
         (observer as Box<dyn Any>).downcast().ok()
     }
 
@@ -137,6 +146,17 @@ mod tests {
         fn observe(&mut self, _: Observed<'_>) {
             self.0 += 1;
         }
+    }
+
+    #[test]
+    fn an_observer_sees_a_command_that_was_blocked_throughout_its_watch() {
+        let tap = Tap::default();
+        let call = crate::OwnedCall::new(["BLPOP", "high", "low", "0"]).unwrap();
+        let guard = tap.remember_blocked(Origin::default(), call);
+        assert!(tap.attach(1, Counter(0)) && tap.attach(2, Counter(0)));
+        assert_eq!(tap.detach::<Counter>(1).unwrap().0, 1);
+        drop(guard);
+        assert_eq!(tap.detach::<Counter>(2).unwrap().0, 0);
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::registry::Unblocked;
 use crate::replies::Due;
 use crate::session::Session;
 use crate::session::offloading::Translating;
+use crate::session::tapping::MultiKeyWait;
 use crate::subscribing::Subscribing;
 use crate::transaction::{Multi, Splice};
 use crate::worker::{Job, Queueing};
@@ -60,6 +61,7 @@ pub(crate) enum Blocked {
     Waiting {
         /// How it was ended before its time.
         ended: Option<Unblocked>,
+        multi_key: Option<Box<MultiKeyWait>>,
     },
     /// The login must be confirmed.
     Confirmation,
@@ -159,7 +161,7 @@ impl Session {
     fn poll_waiting(&mut self) -> bool {
         let waits = !self.replies.all_answered();
         // A node sends its blocked clients away, but not those that wait on other machines.
-        if let Blocked::Waiting { ended: ended @ None } = &mut self.blocked
+        if let Blocked::Waiting { ended: ended @ None, .. } = &mut self.blocked
             && waits
             && self.server.is_draining()
         {
@@ -170,6 +172,9 @@ impl Session {
         let is_waiting = waits && self.node.is_waiting();
         self.profile.blocked.set(is_waiting);
         self.profile.in_wait.set(is_waiting);
+        if is_waiting {
+            self.tap_blocked_command();
+        }
         if !waits {
             self.blocked = Blocked::No;
         }
@@ -179,7 +184,7 @@ impl Session {
     /// The answer of a command that may have waited.
     pub(crate) fn end_waiting(&mut self, of: Counted, due: Due, answer: Answer) {
         self.meter.answered(of);
-        let ended = if let Blocked::Waiting { ended } = self.blocked { ended } else { None };
+        let ended = if let Blocked::Waiting { ended, .. } = self.blocked { ended } else { None };
         match answer {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
             // get an error. After a broken connection they reconnect, and know that an element may

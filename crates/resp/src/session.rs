@@ -9,7 +9,7 @@ mod dispatch;
 mod noting;
 pub(crate) mod offloading;
 mod reporting;
-mod tapping;
+pub(crate) mod tapping;
 
 use std::rc::Rc;
 

@@ -55,3 +55,18 @@ fn a_split_that_would_break_a_request_is_refused_with_the_client_the_command_and
     });
     assert!(done(&["shard", "list", "--addr", addr]).contains("no shards"));
 }
+
+#[test]
+fn a_split_between_the_queues_of_an_idle_worker_is_refused() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    let mut worker = connect(addr).unwrap();
+    let pop = command(&["BLPOP", "high:jobs", "low:jobs", "0"]).get_packed_command();
+    worker.send_packed_command(&pop).unwrap();
+    until("the worker is blocked", LONG, || {
+        let info: String = cluster.ask(0, &["INFO", "clients"]);
+        if info.contains("blocked_clients:1") { Ok(()) } else { Err(info) }
+    });
+    let text = refused(&["shard", "split", "--prefix", "high:", "--watch", "1s", "--addr", addr]);
+    assert!(text.contains(r#"sent BLPOP with "high:jobs" and "low:jobs""#), "{text}");
+}

@@ -105,7 +105,7 @@ impl Session {
         if how == Unblocked::Close && (!self.waits_for_element() || self.node.may_be_served()) {
             return false;
         }
-        if let Blocked::Waiting { ended } = &mut self.blocked {
+        if let Blocked::Waiting { ended, .. } = &mut self.blocked {
             *ended = Some(how);
             self.node.cut_short();
             return false;

@@ -230,7 +230,8 @@ impl Session {
             let (due, muted) = (due(spec, args), self.muted);
             self.replies.await_other(Awaited::Waiting { of, due, muted });
             self.invalidate_after_wait(spec, args);
-            self.blocked = Blocked::Waiting { ended: None };
+            let multi_key = super::tapping::MultiKeyWait::of(self.db, spec, args);
+            self.blocked = Blocked::Waiting { ended: None, multi_key };
             return Flow::Done;
         }
         let read = self.track_read(spec, args);

@@ -1,9 +1,27 @@
 //! Reports a connection's requests to the observers of [traffic](quorate_api::traffic).
 
-use quorate_api::traffic::{Observed, Origin};
-use quorate_api::{Args, Call, Consistency, Spec, Transaction};
+use quorate_api::traffic::{BlockedGuard, Observed, Origin};
+use quorate_api::{Args, Call, Consistency, OwnedCall, Spec, Transaction};
 
 use super::Session;
+use crate::blocked::Blocked;
+
+/// A blocking command with several keys, which a later watch must see while the command waits.
+pub(crate) struct MultiKeyWait {
+    /// The command, until it blocks. On a busy queue, most commands never block.
+    call: Option<OwnedCall>,
+    guard: Option<BlockedGuard>,
+}
+
+impl MultiKeyWait {
+    /// Returns `None` for a command with one key, which no split can break.
+    pub(crate) fn of(db: u8, spec: &'static Spec, args: Args<'_>) -> Option<Box<Self>> {
+        spec.key_positions(args).nth(1)?;
+        let consistency = Consistency::Configured;
+        let call = OwnedCall { spec, db, args: args.into(), consistency, idempotency: None };
+        Some(Box::new(Self { call: Some(call), guard: None }))
+    }
+}
 
 impl Session {
     /// Reports a command that is about to be submitted.
@@ -21,7 +39,17 @@ impl Session {
         self.with_origin(|origin| tap.report(Observed::Transaction(origin, transaction)));
     }
 
-    fn with_origin(&self, report: impl FnOnce(Origin<'_>)) {
+    /// Registers the connection's multi-key command, if any, once that command has blocked.
+    pub(crate) fn tap_blocked_command(&mut self) {
+        let Blocked::Waiting { multi_key: Some(wait), .. } = &mut self.blocked else { return };
+        let Some(call) = wait.call.take() else { return };
+        let guard = self.with_origin(|origin| self.server.tap.remember_blocked(origin, call));
+        if let Blocked::Waiting { multi_key: Some(wait), .. } = &mut self.blocked {
+            wait.guard.replace(guard);
+        }
+    }
+
+    fn with_origin<T>(&self, report: impl FnOnce(Origin<'_>) -> T) -> T {
         report(Origin {
             id: self.profile.id,
             addr: &self.profile.addr,
@@ -29,6 +57,6 @@ impl Session {
             user: &self.profile.user.borrow(),
             library: &self.profile.library.borrow(),
             is_pipelined: self.node.outstanding() > 0,
-        });
+        })
     }
 }

@@ -1,0 +1,54 @@
+//! Remembers blocked commands for observers that start later. An idle worker can wait for several
+//! queues during an entire watch, and a split between those queues would break the worker.
+
+use std::sync::PoisonError;
+
+use super::{Observed, Observer, Origin, Tap};
+use crate::OwnedCall;
+
+/// A blocked command with a copy of its [`Origin`].
+pub(super) struct BlockedCommand {
+    addr: String,
+    name: String,
+    user: Vec<u8>,
+    library: String,
+    call: OwnedCall,
+}
+
+/// Makes the [`Tap`] forget a blocked command when this value is dropped.
+#[derive(Debug)]
+pub struct BlockedGuard {
+    tap: Tap,
+    id: u64,
+}
+
+impl Tap {
+    /// Remembers `call` until the result is dropped. A connection has at most one blocked command.
+    #[must_use]
+    pub fn remember_blocked(&self, origin: Origin<'_>, call: OwnedCall) -> BlockedGuard {
+        let command = BlockedCommand {
+            addr: origin.addr.to_owned(),
+            name: origin.name.to_owned(),
+            user: origin.user.to_vec(),
+            library: origin.library.to_owned(),
+            call,
+        };
+        self.0.blocked.lock().unwrap_or_else(PoisonError::into_inner).insert(origin.id, command);
+        BlockedGuard { tap: self.clone(), id: origin.id }
+    }
+
+    /// Passes all commands that are blocked now to `observer`.
+    pub(super) fn report_blocked(&self, observer: &mut dyn Observer) {
+        let blocked = self.0.blocked.lock().unwrap_or_else(PoisonError::into_inner);
+        for (id, BlockedCommand { addr, name, user, library, call }) in &*blocked {
+            let origin = Origin { id: *id, addr, name, user, library, is_pipelined: false };
+            observer.observe(Observed::Command(origin, call.as_call()));
+        }
+    }
+}
+
+impl Drop for BlockedGuard {
+    fn drop(&mut self) {
+        self.tap.0.blocked.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
+    }
+}
