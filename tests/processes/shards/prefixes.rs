@@ -19,6 +19,8 @@ fn databases_and_prefixes_get_their_own_shards_and_other_keys_stay_together() {
     assert_eq!(json(&at("shard split --database 3"))["shard"], 2);
     assert_eq!(json(&at("shard grow 2 --prefix cache: --watch 1s"))["shards"], 2);
     assert!(refused(&at("shard split --prefix cache:a")).contains("already spread"));
+    done(&at("cache add --prefix cache: --prefix page:"));
+    assert!(refused(&at("cache remove --prefix cache:")).contains("will fail with CROSSSLOT"));
 
     for command in ["shard list", "status"] {
         let table = done(&at(command));

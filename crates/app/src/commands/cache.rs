@@ -4,12 +4,15 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_api::prefix::Prefix;
+use quorate_api::scope::Scope;
+use quorate_api::shards::ShardMap;
 use quorate_client::http::Cluster;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
 use crate::commands::prefixes::{PrefixArgs, from_json, to_json};
+use crate::commands::shard::changes::{CHANGES, shard_map};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
@@ -67,24 +70,47 @@ async fn remove(
         )));
     }
     left.retain(|prefix| !removed.contains(prefix));
-    let consequences = [if left.is_empty() {
+    let mut consequences = vec![if left.is_empty() {
         "The cache list will be empty, so any key may be evicted, including queues and locks."
             .to_owned()
     } else {
         format!("Eviction will be limited to {}.", Prefix::describe_all(&left))
     }];
+    let map = shard_map(&ask(cluster, CHANGES, &Value::Null).await?)?;
+    let is_still_listed =
+        |prefix: &Prefix| left.iter().any(|it| it.matches(prefix.db(), prefix.bytes()));
+    let spread = removed.iter().find(|prefix| is_spread(&map, prefix) && !is_still_listed(prefix));
+    if let Some(prefix) = spread {
+        let warning = format!(
+            "Keys of {prefix} are spread by hash slots, so MSET and transactions on several of \
+             those keys will fail with CROSSSLOT."
+        );
+        if matches!(confirmation, Confirmation::Unattended) {
+            return Err(Failure::other(format!(
+                "{warning} Nothing was changed: confirm with --yes"
+            )));
+        }
+        consequences.push(warning);
+    }
     // Without `force`, the cluster also rejects the second of two removals that empty the list.
     let force = match confirmation {
         Confirmation::DryRun => return show_dry_run(&consequences, output, out),
         Confirmation::Given => true,
-        Confirmation::Interactive if left.is_empty() => {
+        Confirmation::Interactive if left.is_empty() || spread.is_some() => {
             confirmation.ask(&consequences)?;
-            true
+            left.is_empty()
         }
         Confirmation::Interactive | Confirmation::Unattended => false,
     };
     let body = json!({ "prefixes": to_json(&removed), "force": force });
     show(&ask(cluster, "POST /v1/cluster/caches/remove", &body).await?, output, out)
+}
+
+/// Returns true if any key with `prefix` is routed by its hash slot.
+fn is_spread(map: &ShardMap, prefix: &Prefix) -> bool {
+    let table = map.namespaces();
+    let has_slots = |id| matches!(table.scope_in(id, prefix.db(), || 0).scope, Scope::Slots { .. });
+    map.count() > 0 && table.under(prefix.db(), prefix.bytes()).into_iter().any(has_slots)
 }
 
 async fn ask(cluster: &Cluster, line: &str, body: &Value) -> Result<Value, Failure> {
