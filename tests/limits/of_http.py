@@ -45,12 +45,12 @@ def check_split(t: Trial, prefixes: list[str]) -> None:
     t.http().ask("POST", "/v1/cluster/shards/split?dry_run=true", body)
 
 
-@stated.PREFIXES.case("400.*prefixes")
+@stated.NAMESPACE_PREFIXES.case("400.*prefixes")
 def a_split_with_many_prefixes(t: Trial, size: int) -> None:
     check_split(t, [f"{number}:" for number in range(size)])
 
 
-@stated.PREFIX_BYTES.case("400.*shorten the prefix")
+@stated.PREFIX_LENGTH.case("400.*shorten the prefix")
 def a_split_with_a_long_prefix(t: Trial, size: int) -> None:
     check_split(t, ["p" * size])
 

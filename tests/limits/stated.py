@@ -182,8 +182,8 @@ SHARDS = limit("shards", "128", ONLY_HTTP, "SHARDS_MAX", row("shards per cluster
 MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", row("shards per node"),
                elsewhere=("tests/processes/shards/machines.rs::the_most_shards_run_on_few_threads_and_one_more_is_refused",
                         "it needs a cluster of its own"))
-PREFIXES = limit("prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
-PREFIX_BYTES = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))
+NAMESPACE_PREFIXES = limit("namespace-prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
+PREFIX_LENGTH = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))
 PLAN_TIME = limit("plan-time", "3,600", ONLY_HTTP, "", Place("reference/shard-plan", "seconds"))
 PLAN_WATCHES = limit("plan-watches", "4", ONLY_HTTP, "", Place("reference/shard-plan", "watches at a time"))
 PLAN_GROUPS = limit("plan-groups", "32", ONLY_HTTP, "", Place("reference/shard-plan", "busiest groups"))
