@@ -124,7 +124,24 @@ pub struct KeyRange<'a, T> {
 }
 
 /// The first key of a range, and the value of all keys up to the next boundary.
-type Boundary<T> = (Vec<u8>, Option<T>);
+#[derive(Clone, PartialEq, Eq)]
+struct Boundary<T> {
+    /// The [`head`] of `start`.
+    head: u128,
+    start: Vec<u8>,
+    value: Option<T>,
+}
+
+/// Returns the first 16 bytes of `key` as a number, padded with zeros. Keys with different heads
+/// sort like their heads, so most steps of a search compare only two numbers.
+#[inline]
+fn head(key: &[u8]) -> u128 {
+    let mut padded = [0; size_of::<u128>()];
+    for (target, byte) in padded.iter_mut().zip(key) {
+        *target = *byte;
+    }
+    u128::from_be_bytes(padded)
+}
 
 /// Maps each key to the value of its longest prefix. Nested prefixes are flattened into disjoint
 /// key ranges, so a lookup is one binary search.
@@ -185,8 +202,11 @@ impl<T: Copy + PartialEq> PrefixMap<T> {
     #[inline]
     pub fn get(&self, db: u8, key: &[u8]) -> Option<T> {
         let boundaries = self.boundaries.get(usize::from(db))?;
-        let after = boundaries.partition_point(|(start, _)| start.as_slice() <= key);
-        boundaries.get(after.checked_sub(1)?)?.1
+        let head = head(key);
+        let after = boundaries.partition_point(|it| {
+            if it.head == head { it.start.as_slice() <= key } else { it.head < head }
+        });
+        boundaries.get(after.checked_sub(1)?)?.value
     }
 
     /// Returns true if any prefix matches `key` in the database `db`.
@@ -200,7 +220,9 @@ impl<T: Copy + PartialEq> PrefixMap<T> {
     pub fn ranges(&self, db: u8) -> Vec<KeyRange<'_, T>> {
         let mut ranges = Vec::new();
         let mut open = KeyRange { start: &[], end: None, value: None };
-        for (start, value) in self.boundaries.get(usize::from(db)).into_iter().flatten() {
+        for Boundary { start, value, .. } in
+            self.boundaries.get(usize::from(db)).into_iter().flatten()
+        {
             if !start.is_empty() {
                 ranges.push(KeyRange { end: Some(start.as_slice()), ..open });
             }
@@ -223,8 +245,8 @@ fn flatten<T: Copy + PartialEq>(values: &BTreeMap<Prefix, T>, db: u8) -> Vec<Bou
         // The prefixes of one key sort by their length, so the last match is the longest.
         let longest = values.iter().rfind(|(prefix, _)| prefix.matches(db, &start));
         let value = longest.map(|(_, value)| *value);
-        if value != boundaries.last().and_then(|(_, previous)| *previous) {
-            boundaries.push((start, value));
+        if value != boundaries.last().and_then(|previous| previous.value) {
+            boundaries.push(Boundary { head: head(&start), start, value });
         }
     }
     boundaries
