@@ -224,9 +224,8 @@ impl Cluster {
     /// and have enough capacity.
     fn targets<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = &'a str> {
         let others = self.candidates(shard);
-        let fitting = others.filter(|(name, host)| {
-            host.rejection_reason(self.planned_load(name), shard).is_none()
-        });
+        let fitting = others
+            .filter(|(name, host)| host.rejection_reason(self.planned_load(name), shard).is_none());
         fitting.map(|(name, _)| name)
     }
 
