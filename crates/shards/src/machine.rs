@@ -18,6 +18,7 @@ mod candidates;
 pub(crate) mod connections;
 mod events;
 pub(crate) mod growth;
+mod kept_sizes;
 mod key_events;
 mod leader_balance;
 mod lifecycle;
@@ -53,6 +54,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use self::archive_watermarks::ArchiveWatermarks;
 use self::connections::Connections;
+use self::kept_sizes::KeptSizes;
 use self::reconcile::Reconciler;
 use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
@@ -134,6 +136,7 @@ struct Inner {
     changes: watch::Sender<()>,
     watermarks: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
+    kept_sizes: RefCell<KeptSizes>,
     connections: Connections,
     /// Limits the number of concurrent requests to shard members on other nodes.
     request_permits: Semaphore,
@@ -174,6 +177,7 @@ impl Machine {
             changes: watch::Sender::new(()),
             watermarks: RefCell::default(),
             samples: RefCell::default(),
+            kept_sizes: RefCell::default(),
             connections: Connections::default(),
             request_permits: Semaphore::new(requests::REMOTE_REQUESTS_MAX),
             failure: watch::Sender::new(None),

@@ -52,6 +52,9 @@ pub struct Row {
     pub confirmed: u64,
     /// The progress of the shard's archive, if archiving is enabled.
     pub archive: ArchiveRow,
+    /// The estimated size of the keys that eviction must keep, or 0 before the first sample. Valid
+    /// only if the shard can evict keys of the cache list.
+    pub kept_bytes: u64,
 }
 
 /// The archive progress of one group, as shared with all nodes. Times are Unix milliseconds, and 0

@@ -212,10 +212,11 @@ impl ClusterOverview {
         let voters = policy.voters;
         let mut cluster = Cluster { hosts, voters, lead_in: policy.lead_in, ..Cluster::default() };
         for id in self.shards() {
-            let status = self.table.shards.get(&id).map(|row| &*row.status);
+            let row = self.table.shards.get(&id);
+            let status = row.map(|row| &*row.status);
             let shard = Shard {
                 bytes: status.map_or(0, data_size),
-                is_cache: status.is_some_and(|status| self.is_cache(status)),
+                kept_bytes: row.filter(|row| self.is_cache(&row.status)).map(|row| row.kept_bytes),
                 voters: self.voters(id),
                 replicas: status
                     .iter()
@@ -247,14 +248,15 @@ mod tests {
     use crate::machine::votes::tests::overview;
 
     #[test]
-    fn with_a_cache_list_only_shards_that_cannot_evict_must_fit_into_memory() {
-        for (policy, can_evict_caches, fits) in [
-            (EvictionPolicy::AllKeys(Lru), None, true),
-            (EvictionPolicy::AllKeys(Lru), Some(true), true),
-            (EvictionPolicy::AllKeys(Lru), Some(false), false),
-            (EvictionPolicy::Volatile(Lru), Some(true), true),
-            (EvictionPolicy::Volatile(Lru), Some(false), false),
-            (EvictionPolicy::NoEviction, Some(true), false),
+    fn with_a_cache_list_only_keys_that_cannot_be_evicted_must_fit_into_memory() {
+        for (policy, can_evict_caches, kept_bytes, fits) in [
+            (EvictionPolicy::AllKeys(Lru), None, 0, true),
+            (EvictionPolicy::AllKeys(Lru), Some(true), 400, true),
+            (EvictionPolicy::AllKeys(Lru), Some(true), 950, false),
+            (EvictionPolicy::AllKeys(Lru), Some(false), 0, false),
+            (EvictionPolicy::Volatile(Lru), Some(true), 0, true),
+            (EvictionPolicy::Volatile(Lru), Some(false), 0, false),
+            (EvictionPolicy::NoEviction, Some(true), 0, false),
         ] {
             let mut view = overview("A B C", "a b lost");
             view.root.eviction.policy = policy;
@@ -267,7 +269,8 @@ mod tests {
             };
             table.loads.extend(view.root.members.iter().map(|it| (it.id.clone(), load.clone())));
             let full = Status { engine_payload_bytes: 1000, can_evict_caches, ..Status::default() };
-            table.shards.insert(ShardId::FIRST, Row { status: full.into(), ..Row::default() });
+            let row = Row { status: full.into(), kept_bytes, ..Row::default() };
+            table.shards.insert(ShardId::FIRST, row);
             let mut cluster = view.cluster();
             let can_split = cluster.machines_for_child(&cluster.shards[&ShardId::FIRST]).is_ok();
             cluster.repair();

@@ -62,9 +62,9 @@ pub(super) struct Host {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
     pub(super) bytes: u64,
-    /// True if the shard has evictable keys on the cache list. Such a shard grows to fill the free
-    /// memory and shrinks on demand, so its size does not count against a memory limit.
-    pub(super) is_cache: bool,
+    /// If the shard has evictable keys on the cache list: the estimated size of its other keys. A
+    /// cache fills the free memory and shrinks on demand, so only this size must fit into memory.
+    pub(super) kept_bytes: Option<u64>,
     pub(super) voters: Vec<String>,
     /// The nodes that currently store a replica of the shard, as voters or learners.
     pub(super) replicas: Vec<String>,
@@ -100,7 +100,7 @@ impl Load {
         Self {
             count: self.count + 1,
             bytes: self.bytes + shard.bytes,
-            kept_bytes: self.kept_bytes + if shard.is_cache { 0 } else { shard.bytes },
+            kept_bytes: self.kept_bytes + shard.kept_bytes.unwrap_or(u64::MAX).min(shard.bytes),
         }
     }
 }
@@ -302,7 +302,7 @@ impl Cluster {
     /// Each node needs capacity for a full copy of `parent`. The parent's own voters are preferred.
     pub(super) fn machines_for_child(&self, parent: &Shard) -> Result<Vec<String>, String> {
         let mut child =
-            Shard { bytes: parent.bytes, is_cache: parent.is_cache, ..Shard::default() };
+            Shard { bytes: parent.bytes, kept_bytes: parent.kept_bytes, ..Shard::default() };
         let base_weight = self.base_weight();
         while child.voters.len() < parent.voters.len() {
             let fits = |(name, host): &(&str, &Host)| {

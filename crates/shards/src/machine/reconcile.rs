@@ -114,6 +114,7 @@ impl Reconciler {
             return;
         }
         self.detect_overdue_copies();
+        machine.sample_kept_size(&overview);
         let rows = machine.rows(&overview);
         self.report(&overview, &rows);
         overview.table = machine.root().table();

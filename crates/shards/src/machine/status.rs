@@ -141,10 +141,17 @@ impl Machine {
             let archive = self.0.watermarks.borrow().row(shard, &status);
             let is_in_split = growth::is_in_split(report.split.as_ref());
             let stalled = report.stalled.clone();
-            (
-                shard,
-                Row { status, successors, stalled, lacks_copy, is_in_split, confirmed, archive },
-            )
+            let row = Row {
+                status,
+                successors,
+                stalled,
+                lacks_copy,
+                is_in_split,
+                confirmed,
+                archive,
+                kept_bytes: self.kept_size(overview, shard),
+            };
+            (shard, row)
         };
         let members = self.members();
         members

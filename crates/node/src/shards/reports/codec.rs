@@ -51,6 +51,9 @@ impl Table {
         {
             put_numbers(out, &[stamp_ms, archived_ms, from_ms, end.index, end.at_ms]);
         }
+        for row in self.shards.values().filter(|row| row.status.can_evict_caches == Some(true)) {
+            put_varint(out, row.kept_bytes);
+        }
         bytes.into()
     }
 
@@ -75,6 +78,9 @@ impl Table {
                 from_ms: reader.varint()?,
                 end: Point { index: reader.varint()?, at_ms: reader.varint()? },
             };
+        }
+        for row in table.shards.values_mut().filter(|it| it.status.can_evict_caches == Some(true)) {
+            row.kept_bytes = reader.varint()?;
         }
         Ok(table)
     }
@@ -220,6 +226,17 @@ mod tests {
     use quorate_api::status::Role;
 
     use super::*;
+
+    #[test]
+    fn only_a_shard_with_cache_keys_reports_its_kept_bytes() {
+        let shards = [(1, None), (2, Some(true)), (3, Some(false))].map(|(id, can_evict_caches)| {
+            let status = Status { can_evict_caches, ..Status::default() }.into();
+            (ShardId(id), Row { status, kept_bytes: 700, ..Row::default() })
+        });
+        let table = Table { shards: shards.into(), ..Table::default() };
+        let rows = Table::decode(table.encode()).unwrap().shards;
+        assert_eq!(Vec::from_iter(rows.values().map(|row| row.kept_bytes)), [0, 700, 0]);
+    }
 
     #[test]
     fn the_bytes_of_a_table_are_fixed_and_come_back() {

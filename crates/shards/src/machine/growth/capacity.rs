@@ -14,6 +14,8 @@ use super::target;
 use crate::machine::overview::{ClusterOverview, data_size};
 use crate::machine::placement::{Cluster, INSUFFICIENT_MEMORY, NOT_REPORTED, Shard};
 
+pub(super) const DESPITE_EVICTION: &str = "even if all cache keys are evicted";
+
 /// The nodes that could store the shard that a split creates, with their limits and current shards.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Capacity {
@@ -48,8 +50,9 @@ impl Capacity {
         let in_memory =
             overview.table.loads.values().filter(|load| load.max_memory_bytes < u64::MAX);
         let bytes = in_memory.map(|load| load.root_bytes).fold(data_size(&overview.root), u64::max);
-        let is_cache = overview.is_cache(&overview.root);
-        let root = Shard { bytes, is_cache, voters, ..Shard::default() };
+        // The root group reports no estimate. The request for the first split takes a sample.
+        let kept_bytes = overview.is_cache(&overview.root).then_some(0);
+        let root = Shard { bytes, kept_bytes, voters, ..Shard::default() };
         Self { cluster, root, has_placement: overview.has_placement() }
     }
 
@@ -115,11 +118,16 @@ impl Capacity {
             let bytes = size::rounded(shard.bytes);
             let count = shard.voters.len();
             let machines = if count == 1 { "1 node" } else { &format!("{count} nodes") };
-            format!(
+            let why = format!(
                 "splitting {} requires space for a copy of its data ({bytes}) on {machines}, but \
                  {lacks}. {way_out}",
                 parent.name()
-            )
+            );
+            if shard.kept_bytes.is_some() && lacks.contains(INSUFFICIENT_MEMORY) {
+                format!("{DESPITE_EVICTION}, {why}")
+            } else {
+                why
+            }
         })
     }
 
@@ -152,6 +160,7 @@ impl Capacity {
                     std::mem::take(&mut shard.bytes)
                 } else {
                     shard.bytes /= 2;
+                    shard.kept_bytes = shard.kept_bytes.map(|kept| kept / 2);
                     shard.bytes
                 }
             } else {
@@ -160,8 +169,8 @@ impl Capacity {
                 }
                 self.root.bytes
             };
-            let is_cache = self.cluster.shards.get(&parent).unwrap_or(&self.root).is_cache;
-            let child = Shard { bytes, is_cache, voters, ..Shard::default() };
+            let kept_bytes = self.cluster.shards.get(&parent).unwrap_or(&self.root).kept_bytes;
+            let child = Shard { bytes, kept_bytes, voters, ..Shard::default() };
             let replaced = self.cluster.shards.insert(ShardId(count + 1), child);
             assert!(replaced.is_none(), "shard IDs must be consecutive");
             if count > 0 || wanted_prefixes.is_empty() {

@@ -10,13 +10,12 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::Layout;
 
-use super::capacity::{Capacity, evicts_listed_keys};
+use super::capacity::{Capacity, DESPITE_EVICTION, evicts_listed_keys};
 use super::{IMPORTING, SWITCHING, is_importing};
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
 
-const DESPITE_EVICTION: &str = "even if all cache keys are evicted";
 
 /// The node that checks a request.
 pub(super) struct Checks<'a> {
