@@ -182,6 +182,7 @@ fn in_cluster_mode_subscribers_count_once_for_every_kind_of_client() {
         clients.push(vec![after(&cluster, node, &[&["CLIENT", "CONSISTENCY", "STALE"]])]);
         clients.push(vec![after(&cluster, node, &[&["READONLY"], &["RESET"]])]);
         clients.push(vec![after(&cluster, node, &[&named("GlidePy"), &["PING"]])]);
+        clients.push(vec![after(&cluster, node, &[&named("redis-py"), &["READONLY"]])]);
     }
     for (number, client) in clients.iter_mut().enumerate() {
         until(&format!("client {number} counts right"), LONG, || sum(client));

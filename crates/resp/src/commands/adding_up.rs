@@ -19,12 +19,16 @@ impl Session {
         if ["ioredis", "iovalkey"].iter().any(|name| library.starts_with(name)) {
             return is_readonly;
         }
+        // redis-py sends READONLY to all nodes, but asks only one, which may not lead any more.
+        if library.starts_with("redis-py") {
+            return false;
+        }
         // Glide sends no READONLY unless it reads from replicas.
         (is_readonly || library.starts_with("Glide") && self.has_neighbour_called(GLIDE_CLUSTER))
             && self.is_other_master_first()
     }
 
-    /// True if CLUSTER SLOTS begins with another node. redis-py asks only that one.
+    /// True if CLUSTER SLOTS begins with another node.
     fn is_other_master_first(&self) -> bool {
         let topology = self.server.cluster_topology();
         let first = topology.masters.first();
