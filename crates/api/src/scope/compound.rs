@@ -2,6 +2,7 @@
 
 use super::errors::cross_slot;
 use super::{FullScope, Need, Scope, is_of_import, named_keys, searched_prefixes};
+use crate::command::Family;
 use crate::namespace::Namespaces;
 use crate::{Args, CommandId as Id, Reply, Spec, Transaction, Watch};
 
@@ -27,6 +28,21 @@ impl Namespaces {
         }
         let calls = calls.map(|call| (call.db, call.spec, call.args.as_args()));
         self.scope_of_all(calls, &transaction.watches)
+    }
+
+    /// Returns the smallest range of slots that covers a transaction's commands, which must share
+    /// one slot, and its watched keys. A shard that owns the range checks all watches atomically.
+    ///
+    /// Returns `None` for a script, which could access every slot of the range, and for an
+    /// idempotency key, whose retry could be rejected after a split although it was applied.
+    pub fn range_with_watches(&self, transaction: &Transaction) -> Option<FullScope> {
+        let Transaction { calls, watches, idempotency } = transaction;
+        if idempotency.is_some() || calls.iter().any(|call| call.spec.family == Family::Scripting) {
+            return None;
+        }
+        let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
+        let of_calls = self.scope_of_all(calls, &[]).ok()?;
+        watches.iter().try_fold(of_calls, |all, it| all.with(self.scope_of_key(it.db, &it.key)))
     }
 
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]

@@ -56,7 +56,10 @@ impl Parts {
                 {
                     return ScatterGather::by_keys(layout, work).map(Self::Many);
                 }
-                Err(rejection) => return Err(rejection),
+                Err(rejection) => {
+                    let range = namespaces.range_with_watches(transaction).ok_or(rejection)?;
+                    check_one_shard(range, layout)?
+                }
             },
             Work::Command(command) => {
                 let call = command.as_call();
@@ -106,8 +109,8 @@ fn side_of(work: &Work, new: &NewNamespace) -> Side {
     }
 }
 
-/// Checks that one shard owns the scope of a transaction. Only an import's transaction can span
-/// several slots.
+/// Checks that one shard owns the scope of a transaction. Only an import's transaction, or one that
+/// watches other slots, can span several slots.
 fn check_one_shard(full: FullScope, layout: &Layout) -> Result<FullScope, Reply> {
     if let Scope::Slots { first, last } = full.scope
         && first != last

@@ -3,10 +3,11 @@
 use std::rc::Rc;
 use std::task::Poll;
 
+use quorate_api::scope::several_slots;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_api::slot::slot;
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Consistency, Error, OwnedCall, Reply, Session};
+use quorate_api::{Consistency, Error, OwnedCall, Reply, Session, Transaction, Watch};
 
 use super::members::REQUEST_TIMEOUT;
 use super::world::{Client, Location, World};
@@ -234,4 +235,21 @@ fn a_machine_serves_as_soon_as_it_can_route_and_never_loads_again() {
     world.end_plan();
     world.run_for(100);
     assert!(!world.shared.is_loading());
+}
+
+#[test]
+fn a_watch_in_another_slot_is_accepted_until_a_split_takes_that_slot_away() {
+    let mut world = World::new(1, 1);
+    let mut client = world.open();
+    let watching_a = |line| Transaction {
+        watches: vec![Watch { db: 0, key: "a".into(), revision: 0, seen: 0 }],
+        calls: vec![call(line)],
+        idempotency: None,
+    };
+    client.session.transact(watching_a("SET b 1"));
+    assert_eq!(world.answers(&mut client), [Ok(Reply::Array(vec![Reply::Ok]))]);
+    split_now(&mut world, Location::Local);
+    client.session.transact(watching_a("SET b 2"));
+    assert_eq!(world.answers(&mut client), [Ok(several_slots())]);
+    assert_eq!(executed(&world), ["1: SET b 1"]);
 }
