@@ -16,7 +16,6 @@ use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
 
-
 /// The node that checks a request.
 pub(super) struct Checks<'a> {
     pub(super) env: &'a Env,
