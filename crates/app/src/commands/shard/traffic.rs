@@ -107,7 +107,20 @@ fn require_all_nodes(report: &Value) -> Result<(), Failure> {
     }
     Err(Failure::Other(format!(
         "{} A split could break requests that were not seen, so retry when every member can be \
-         watched",
+         watched. If a member is permanently lost, remove it with `quorate member remove`",
         missing.join(" ")
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// By default, a replaced voter stays a member forever, so retrying alone would never help.
+    #[test]
+    fn an_incomplete_watch_says_what_to_do_about_a_lost_member() {
+        let report = json!({ "unwatched": [{ "node": "n1", "reason": "it is unreachable." }] });
+        let result = require_all_nodes(&report);
+        assert!(matches!(result, Err(Failure::Other(it)) if it.contains("quorate member remove")));
+    }
 }
