@@ -229,10 +229,11 @@ mod tests {
 
     #[test]
     fn only_a_shard_with_cache_keys_reports_its_kept_bytes() {
-        let shards = [(1, None), (2, Some(true)), (3, Some(false))].map(|(id, can_evict_caches)| {
-            let status = Status { can_evict_caches, ..Status::default() }.into();
-            (ShardId(id), Row { status, kept_bytes: 700, ..Row::default() })
-        });
+        let shards =
+            [(1, None), (2, Some(true)), (3, Some(false))].map(|(id, can_evict_caches)| {
+                let status = Status { can_evict_caches, ..Status::default() }.into();
+                (ShardId(id), Row { status, kept_bytes: 700, ..Row::default() })
+            });
         let table = Table { shards: shards.into(), ..Table::default() };
         let rows = Table::decode(table.encode()).unwrap().shards;
         assert_eq!(Vec::from_iter(rows.values().map(|row| row.kept_bytes)), [0, 700, 0]);
