@@ -7,8 +7,8 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 use bytes::Bytes;
-use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
+use quick_cache::{OptionsBuilder, Weighter};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Memory that a record takes besides its bytes: its slot, its handle, two allocations.
@@ -21,6 +21,15 @@ const SHARE: u64 = 16;
 /// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
 /// block alive.
 const COPIED_BYTES: usize = 4096;
+
+/// A full cache puts new records into a probation queue, and evicts records that pass through the
+/// queue unused. Prefetched records are unused until their log entry is applied, so they are read
+/// from the disk twice unless they all fit. This size is twice the target size of a log entry.
+const PROBATION_BYTES: u64 = 2 * 1024 * 1024;
+/// The default of `quick_cache`, which is sufficient for large caches.
+const PROBATION_PERCENT_MIN: u64 = 3;
+/// Reserves most of a small cache for records that are in use.
+const PROBATION_PERCENT_MAX: u64 = 25;
 
 /// Hashes keys with a seed of this process, so that nobody can choose keys that collide.
 #[derive(Clone)]
@@ -72,7 +81,15 @@ impl RecordCache {
     pub(super) fn new(bytes: u64) -> Self {
         let expected = usize::try_from(bytes / EXPECTED_BYTES).unwrap_or(usize::MAX).max(1);
         let seed = Seeded(RandomState::new().hash_one(0));
-        let mut records = Cache::with(expected, bytes, Weigh, seed, DefaultLifecycle::default());
+        let probation_percent = (100 * PROBATION_BYTES / bytes.max(1))
+            .clamp(PROBATION_PERCENT_MIN, PROBATION_PERCENT_MAX);
+        let options = OptionsBuilder::new()
+            .estimated_items_capacity(expected)
+            .weight_capacity(bytes)
+            .hot_allocation((100 - probation_percent) as f64 / 100.0)
+            .build()
+            .expect("both capacities are set");
+        let mut records = Cache::with_options(options, Weigh, seed, DefaultLifecycle::default());
         records.reserve(expected);
         Self { records, value_bytes_max: usize::try_from(bytes / SHARE).unwrap_or(usize::MAX) }
     }

@@ -64,6 +64,43 @@ fn what_was_fetched_before_a_change_is_not_let_in() {
 }
 
 #[test]
+fn replaced_records_are_read_once_even_if_the_cache_is_full() {
+    let dir = tempfile::tempdir().unwrap();
+    // The record cache has space for about 480 of the 1000 records.
+    let options = DiskOptions::with_cache(1 << 20);
+    let need = |n: u32| Prefetch { key: n.to_be_bytes().to_vec(), only_replaced: true };
+    let all: Vec<_> = (0..1000).map(need).collect();
+    let mut engine = fresh(dir.path(), options);
+    for need in &all {
+        engine.put_copy(&need.key, &[1; 512]).unwrap();
+    }
+    engine.write(1).unwrap();
+    engine.seal(b"").unwrap();
+    drop(engine);
+
+    let mut engine = DiskFactory::new(options).open(dir.path()).unwrap().unwrap();
+    let mut reads = 0;
+    for batch in all.chunks(100) {
+        // A replica fetches when an entry is proposed, and again before the entry is applied.
+        let background = engine.background_mut().unwrap();
+        let fetched = background.fetch(batch).expect("the records are cold").run();
+        reads += fetched.records.len();
+        background.admit(fetched);
+        if let Some(evicted) = background.fetch(batch).map(Fetch::run) {
+            reads += evicted.records.len();
+            assert!(background.hold(evicted));
+        }
+        for need in batch {
+            assert!(!matches!(engine.replaced(&need.key).unwrap(), Replaced::Absent));
+            engine.put_copy(&need.key, &[2; 512]).unwrap();
+        }
+        engine.write(engine.applied() + 1).unwrap();
+        engine.background_mut().unwrap().release();
+    }
+    assert_eq!((reads, engine.stats().waited_reads), (all.len(), 0));
+}
+
+#[test]
 fn of_large_values_no_more_are_read_ahead_than_memory_allows() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), SMALL));
