@@ -64,7 +64,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 /// a long outage.
 const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
-const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
+const THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
@@ -169,9 +169,10 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
         server.node.consistency = consistency;
     }
     server.connections_max = live::connections(layers)?;
-    if let Some(threads) = layers.parse("io-threads", |text| number(text, IO_THREADS))? {
+    if let Some(threads) = layers.parse("io-threads", |text| number(text, THREADS))? {
         server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
     }
+    server.node.front_threads = layers.parse("front-threads", front_threads)?.flatten();
     server.node.metrics_addr =
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
     server.node.watch_progress_interval =
@@ -182,6 +183,15 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
         server.node.master_name = name;
     }
     Ok(())
+}
+
+/// Parses the value of `--front-threads`. Returns `None` for `auto`.
+fn front_threads(text: &str) -> Result<Option<usize>, String> {
+    if text.eq_ignore_ascii_case("auto") {
+        return Ok(None);
+    }
+    let threads = number(text, THREADS).map_err(|why| format!("{why}, or auto"))?;
+    Ok(Some(usize::try_from(threads).unwrap_or(usize::MAX)))
 }
 
 /// The addresses in a list.
@@ -497,6 +507,7 @@ mod tests {
             ("busy-reply-threshold", "soon", "as in 30m"),
             ("max-connections", "0", "from 1 to 1000000"),
             ("io-threads", "65", "from 0 to 64"),
+            ("front-threads", "65", "from 0 to 64, or auto"),
             ("log-level", "=loud=", "error, warn"),
             ("log-level", "warning", "error, warn"),
             ("log-level", "", "error, warn"),
@@ -587,6 +598,18 @@ mod tests {
         assert_eq!(server.node.busy_reply_threshold, Duration::from_millis(70));
         assert_eq!(server.node.history_time, Duration::from_secs(600));
         assert_eq!(server.node.history_bytes, Some(3 << 20));
+    }
+
+    #[test]
+    fn the_number_of_front_threads_follows_the_cores_unless_it_is_configured() {
+        let counts = |flags: &[(&'static str, &str)]| {
+            let node = check(flags, &[]).unwrap().server.node;
+            [None, Some(3), Some(4), Some(7), Some(96)].map(|cores| node.front_thread_count(cores))
+        };
+        assert_eq!(counts(&[]), [0, 0, 2, 3, 8]);
+        assert_eq!(counts(&[("front-threads", "AUTO"), ("io-threads", "5")]), [5; 5]);
+        assert_eq!(counts(&[("front-threads", "0"), ("io-threads", "5")]), [0; 5]);
+        assert_eq!(counts(&[("front-threads", "64")]), [64; 5]);
     }
 
     #[test]

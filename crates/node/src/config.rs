@@ -137,8 +137,11 @@ pub struct Config {
     /// node does not check this itself, because access to a network file system may hang.
     pub backups_on_data_volume: Arc<AtomicBool>,
     /// The number of threads for the socket I/O and TLS of Redis clients. With 0, the node's own
-    /// thread does this work.
+    /// thread does this work. With shards, see [`Config::front_thread_count`] instead.
     pub io_threads: usize,
+    /// The number of threads that serve busy Redis connections in a sharded cluster. With `None`,
+    /// [`Config::front_thread_count`] chooses the number.
+    pub front_threads: Option<usize>,
     /// Whether this member belongs to the root group or to a shard. Only the `quorate` binary runs
     /// shards.
     #[doc(hidden)]
@@ -176,7 +179,29 @@ pub fn factory_of(kind: EngineKind) -> Arc<dyn EngineFactory> {
     }
 }
 
+/// With fewer cores, front threads would only take CPU time away from the shards.
+const AUTO_FRONT_CORES_MIN: usize = 4;
+/// Each front thread sends its own batches to the shards, so more threads mean smaller batches.
+const AUTO_FRONT_THREADS_MAX: usize = 8;
+
 impl Config {
+    /// Returns the number of front threads for a sharded node that may use `cores` CPU cores.
+    ///
+    /// `front_threads` takes precedence, followed by a nonzero `io_threads`. Otherwise, the result
+    /// is half the cores and at most 8, or 0 if `cores` is unknown or less than 4.
+    pub fn front_thread_count(&self, cores: Option<usize>) -> usize {
+        if let Some(count) = self.front_threads {
+            return count;
+        }
+        if self.io_threads != 0 {
+            return self.io_threads;
+        }
+        match cores {
+            Some(cores) if cores >= AUTO_FRONT_CORES_MIN => (cores / 2).min(AUTO_FRONT_THREADS_MAX),
+            _ => 0,
+        }
+    }
+
     /// The settings that the replica needs.
     pub(crate) fn replica_settings(&self) -> Settings {
         Settings {
@@ -270,6 +295,7 @@ impl Config {
             backups: None,
             backups_on_data_volume: Arc::default(),
             io_threads: 0,
+            front_threads: None,
             sharding: Sharding::Unsupported,
             origin: None,
             share: Share::WHOLE,

@@ -495,9 +495,21 @@ const BEHAVIOUR: Family = Family {
             "NUMBER",
             "The number of threads that handle socket I/O and TLS for Redis clients, from 0 to \
              64. I/O threads offload the thread that executes commands, but increase total CPU \
-             usage. Use them if that thread is saturated and other cores are idle.",
+             usage. Use them if that thread is saturated and other cores are idle. With shards, \
+             a value other than 0 sets the number of front threads instead, unless \
+             --front-threads specifies a number.",
         )
         .default("0"),
+        Flag::value(
+            "front-threads",
+            "NUMBER",
+            "The number of threads that serve busy Redis connections in a sharded cluster: auto, \
+             or 0 to 64. A front thread handles socket I/O and TLS, parses commands and routes \
+             them to the shards. With 0, the main thread does this work. With auto, the number is \
+             --io-threads if that is not 0. Otherwise, it is half of the cores that the CPU quota \
+             and affinity allow, at most 8, and 0 with fewer than 4 cores.",
+        )
+        .default("auto"),
         Flag::value(
             "busy-reply-threshold",
             "MS",
