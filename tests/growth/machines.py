@@ -34,7 +34,7 @@ class Machines:
 
     def make(self) -> Node:
         self.made += 1
-        return Node(self.binary, f"n{self.made}", f"{self.folder}/n{self.made}", *self.flags)
+        return Node(self.binary, f"n{self.made}", f"{self.folder}/n{self.made}", "--front-threads", "2", *self.flags)
 
     def start_joining(self) -> Node:
         node = self.make()

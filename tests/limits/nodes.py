@@ -137,7 +137,10 @@ class Nodes:
 
     def check(self) -> None:
         self.check_alive()
-        assert self.terms() == self.first_terms, f"the terms have changed from {self.first_terms} to {self.terms()}"
+        # Sustained writes through one node move the shards' leadership. Then only the root group's terms must be unchanged.
+        has_moved = self.is_steady and any(b"moving leadership to the clients' node" in Path(node.log).read_bytes() for node in self.all)
+        steady = slice(3 if has_moved else None)
+        assert self.terms()[steady] == self.first_terms[steady], f"the terms have changed from {self.first_terms} to {self.terms()}"
         pause, peak = self.longest_pause.value, self.peak_bytes()
         assert pause < self.election_seconds, f"a loop has worked for {pause:.2f} s without a pause, which is longer than an election"
         assert peak <= MEMORY_BYTES, f"a node has taken {peak // MIB} MiB, and has {MEMORY_BYTES // MIB}"

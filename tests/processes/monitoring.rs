@@ -193,3 +193,18 @@ fn redis_exporter_reads_a_node_without_an_error() {
     let log = fs::read_to_string(log).unwrap();
     assert!(!log.to_lowercase().contains("err"), "{log}");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn metrics_and_info_report_the_load_of_each_thread() {
+    let cluster = with_shards();
+    for thread in ["main", "shard-2"] {
+        until("the thread is measured", LONG, || {
+            let info: String = cluster.ask(0, &["INFO", "shards"]);
+            let field = format!("thread_load_{thread}:running=");
+            if info.contains(&field) { Ok(()) } else { Err(info) }
+        });
+        let name = format!("thread_running_percent{{thread=\"{thread}\"}}");
+        assert!(sample(&page(&cluster, 0), &name).is_some(), "{name}");
+    }
+}

@@ -73,11 +73,21 @@ impl Rng for Seeded {
 impl Sessions {
     /// Starts `count` sessions against `nodes`, on the caller's network: all there are, or may be.
     pub(crate) fn start(nodes: Vec<String>, count: u32, seed: u64) -> Self {
+        Self::start_with(nodes, count, seed, |clients| clients)
+    }
+
+    /// Like [`Self::start`], with the client settings that `configure` returns.
+    pub(crate) fn start_with(
+        nodes: Vec<String>,
+        count: u32,
+        seed: u64,
+        configure: fn(Clients) -> Clients,
+    ) -> Self {
         let stop: Arc<Stop> = Arc::default();
         let asked = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            LocalSet::new().block_on(&runtime, play(nodes, count, seed, &asked))
+            LocalSet::new().block_on(&runtime, play(nodes, count, seed, configure, &asked))
         });
         Self { stop, thread: Some(thread) }
     }
@@ -127,10 +137,16 @@ impl Drop for Sessions {
     }
 }
 
-async fn play(nodes: Vec<String>, count: u32, seed: u64, stop: &Stop) -> Verdict {
+async fn play(
+    nodes: Vec<String>,
+    count: u32,
+    seed: u64,
+    configure: fn(Clients) -> Clients,
+    stop: &Stop,
+) -> Verdict {
     let rng = Arc::new(Seeded(Mutex::new(Random::new(seed))));
     let env = Env { rng, ..quorate_env::real::env() };
-    let clients = Clients::new(Now::of_machine(Arc::clone(&env.clock)), nodes);
+    let clients = configure(Clients::new(Now::of_machine(Arc::clone(&env.clock)), nodes));
     let at_work = Rc::new(Cell::new(count));
     for number in 1..=count {
         // Some take what their node has; nobody trusts a clock, for processes are stopped here.

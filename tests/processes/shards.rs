@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 mod clients;
+mod front_threads;
 mod import;
 mod machines;
 mod orders;

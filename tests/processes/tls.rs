@@ -115,7 +115,7 @@ fn a_certificate_logs_its_user_in_over_both_protocols() {
 }
 
 /// The environment of a client that trusts the certificate authority of these tests.
-fn secured() -> Env {
+pub(crate) fn secured() -> Env {
     let env = env();
     let connector = Connector::new(Some(Path::new(&file("authority.pem"))), None).unwrap();
     let net = Arc::new(Secured::new(Arc::clone(&env.net), connector));

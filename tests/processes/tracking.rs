@@ -16,15 +16,17 @@ const AS_REDIS: &str = include_str!("tracking/as_redis.txt");
 const BEYOND_REDIS: &str = include_str!("tracking/beyond_redis.txt");
 const REDIS_PY: &str = include_str!("tracking/redis_py_cache.py");
 
-struct Connection {
+/// A Redis connection that sends inline commands and returns replies as text.
+pub(crate) struct Connection {
     reader: BufReader<TcpStream>,
-    id: String,
+    pub(crate) id: String,
 }
 
 impl Connection {
-    fn open(addr: &str, protocol: &str) -> Self {
+    pub(crate) fn open(addr: &str, protocol: &str) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        stream.set_write_timeout(Some(LONG)).unwrap();
         let mut connection = Self { reader: BufReader::new(stream), id: String::new() };
         connection.send(&format!("HELLO {protocol}; CLIENT ID"));
         connection.receive();
@@ -33,13 +35,13 @@ impl Connection {
     }
 
     /// Sends commands, which semicolons separate, in one write.
-    fn send(&mut self, commands: &str) {
+    pub(crate) fn send(&mut self, commands: &str) {
         let lines = commands.replace("; ", "\r\n") + "\r\n";
         self.reader.get_mut().write_all(lines.as_bytes()).unwrap();
     }
 
     /// The next reply or push on one line: `[a b]` is a list, `>[a b]` a push.
-    fn receive(&mut self) -> String {
+    pub(crate) fn receive(&mut self) -> String {
         let mut line = String::new();
         if !matches!(self.reader.read_line(&mut line), Ok(1..)) {
             return "(nothing)".to_owned();

@@ -131,6 +131,10 @@ pub trait Session {
     /// Unblocks a blocked command as if it had timed out. The reply arrives through `poll_answer`
     /// as usual.
     fn cut_short(&mut self);
+    /// Tells a router's session that its client has used another router in the meantime, and may
+    /// have seen newer data than this session has.
+    #[doc(hidden)]
+    fn resume(&mut self) {}
     /// Enables key tracking for this session's client-side cache. Invalidations are pushed to
     /// `queue`.
     ///

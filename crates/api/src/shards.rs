@@ -200,6 +200,8 @@ pub struct ShardStatus {
     /// The local replica's write and read counts since the last layout change. Unlike lifetime
     /// totals, these counts are comparable between older and newer shards.
     pub recent_commands: (u64, u64),
+    /// The name of the node that is the preferred leader because it receives most of the writes.
+    pub client_node: Option<String>,
     /// True if the shard is several seconds late in copying a change to users, functions or
     /// settings from the root group. Only the shard's leader reports this.
     pub lacks_copy: bool,

@@ -59,6 +59,7 @@ mod end;
 mod errand;
 mod error;
 mod etcd;
+mod front_threads;
 #[doc(hidden)]
 pub mod guard;
 mod keep_alive;

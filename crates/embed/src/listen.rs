@@ -145,7 +145,10 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
         return;
     }
     if protocol == Protocol::Resp {
-        return quorate_resp::serve(fronts.resp, fronts.io_threads.take(stream)).await;
+        // With shards, front threads replace the I/O threads.
+        let has_shards = fronts.member.machine().is_some();
+        let stream = if has_shards { stream } else { fronts.io_threads.take(stream) };
+        return quorate_resp::serve(fronts.resp, stream).await;
     }
     if fronts.member.is_loading() && !is_http2 {
         let refusing = quorate_http::turn_away(fronts.http, stream, Refusal::Loading);

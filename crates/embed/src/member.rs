@@ -111,6 +111,11 @@ impl Member {
         self.0.node.get()
     }
 
+    /// Returns the sessions that a router can take over, once the node has loaded its data.
+    pub(crate) fn clients(&self) -> Option<&Clients> {
+        self.0.clients.get()
+    }
+
     /// False until it is known whether there are shards.
     #[inline]
     fn is_settled(&self) -> bool {
@@ -389,6 +394,12 @@ impl Session for Early {
 
     fn may_be_served(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.may_be_served())
+    }
+
+    fn resume(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.resume();
+        }
     }
 
     fn cut_short(&mut self) {

@@ -32,7 +32,7 @@ use crate::listen::{self, Fronts, Listen};
 use crate::member::Member;
 use crate::pacer::Pacer;
 use crate::places::Capacity;
-use crate::{busy_threshold, etcd, max_memory, warnings};
+use crate::{busy_threshold, etcd, front_threads, max_memory, warnings};
 
 /// The configuration of a [`Server`].
 #[derive(Clone, Debug)]
@@ -347,7 +347,7 @@ impl Server {
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, for_probes, &fronts);
         let (env, start) = (env.clone(), start_record(&node));
-        tasks.extend((node.sharding != Sharding::Unsupported).then(|| follow_shards(&fronts)));
+        tasks.extend(task_for_shards(&env, &node, &fronts));
         let Fronts { http, http_open, etcd, .. } = fronts;
         let http = Http { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
@@ -588,8 +588,23 @@ async fn follow_topology(
     }
 }
 
+/// Returns the task that begins its work when the node gets shards.
+fn task_for_shards(env: &Env, node: &Config, fronts: &Fronts) -> Option<Task> {
+    if node.sharding == Sharding::Unsupported {
+        return None;
+    }
+    let count = node.front_thread_count(env.tasks.usage().map(|usage| usage.cores));
+    let following = follow_shards(fronts, count);
+    let (member, resp) = (fronts.member.clone(), Rc::clone(&fronts.resp));
+    let running = front_threads::run(env.clone(), member, resp, count);
+    Some(Box::pin(first(following, async {
+        running.await;
+        std::future::pending::<()>().await;
+    })))
+}
+
 /// If there are shards: makes room for their members, and passes changes of their leaders on.
-fn follow_shards(fronts: &Fronts) -> Task {
+fn follow_shards(fronts: &Fronts, front_threads: usize) -> Task {
     let Fronts { member, capacity, resp, .. } = fronts.clone();
     Box::pin(async move {
         let machine = member.with_shards().await;
@@ -599,7 +614,9 @@ fn follow_shards(fronts: &Fronts) -> Task {
             capacity.make_for_shards(machine.members().len());
             resp.topology_changed();
             let shards = usize::from(machine.layout().map_or(0, |layout| layout.map.count()));
-            capacity.make_for_links(shards.saturating_sub(machine.members().len()));
+            // Each router has its own links. A front thread's executor needs files, too.
+            let lacking = shards.saturating_sub(machine.members().len());
+            capacity.make_for_links(lacking + front_threads * (lacking + 1));
         }
     })
 }

@@ -36,7 +36,7 @@ pub use expiry::Expiry;
 pub use net::{Listener, Net, Stream};
 pub use rng::Rng;
 pub use tasks::{Lane, Tasks};
-pub use usage::{CpuTime, Usage};
+pub use usage::{CpuLoad, CpuTime, ThreadLoad, Usage};
 
 /// The operating system services that a node uses. An `Env` is cheap to clone, and uses trait
 /// objects so that its users need no type parameters.

@@ -4,6 +4,7 @@
 mod clock;
 mod disk;
 mod executor;
+mod load;
 mod net;
 mod platform;
 mod removal;
@@ -31,6 +32,6 @@ pub fn env() -> Env {
         rng: Arc::new(rng::RealRng::default()),
         net: Arc::new(net::RealNet),
         disk: Arc::new(disk::RealDisk::<platform::Native>::new()),
-        tasks: Arc::new(tasks::RealTasks),
+        tasks: Arc::new(tasks::RealTasks::default()),
     }
 }

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::Waker;
 use std::time::Duration;
 
-use crate::usage::Usage;
+use crate::usage::{CpuLoad, Usage};
 
 /// A spawned future. It stays on one thread, so it need not be `Send`.
 pub type Task = Pin<Box<dyn Future<Output = ()>>>;
@@ -75,6 +75,14 @@ pub trait Tasks: Send + Sync {
     /// Returns the resource usage of this process. Returns `None` if the usage is unknown, or is
     /// meaningless because several simulated nodes share the process.
     fn usage(&self) -> Option<Usage> {
+        None
+    }
+    /// Returns the recent CPU utilization of the process, of the threads started by
+    /// [`Tasks::spawn_thread`], and of the calling thread, which is reported as `main`. Returns
+    /// `None` if the utilization is unknown.
+    ///
+    /// Measurements are taken only during calls, so call this regularly and from the same thread.
+    fn cpu_load(&self) -> Option<CpuLoad> {
         None
     }
 }

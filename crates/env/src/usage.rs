@@ -37,3 +37,23 @@ pub struct Usage {
     /// The limit on open files and connections.
     pub open_files_max: Option<u64>,
 }
+
+/// The recent CPU utilization of a process and of its threads that run event loops.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CpuLoad {
+    /// The CPU time of the whole process, as a percentage of the capacity of [`Usage::cores`].
+    pub process_percent: u64,
+    /// The utilization of each thread.
+    pub threads: Vec<ThreadLoad>,
+}
+
+/// The recent CPU utilization of one thread.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ThreadLoad {
+    /// The thread's name, such as `main` or `shard-2`.
+    pub name: String,
+    /// The percentage of the time during which the thread ran.
+    pub running_percent: u64,
+    /// The percentage of the time during which the thread had work, but waited for a core.
+    pub waiting_percent: u64,
+}

@@ -2,6 +2,7 @@
 //! without logging in to other nodes. `quorate doctor` uses the same checks.
 
 mod backups;
+mod cpu;
 mod eviction;
 mod finding;
 mod placement;

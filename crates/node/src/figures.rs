@@ -8,7 +8,7 @@ use quorate_api::figures::{
     APPLY, CLOCK_AHEAD, COMMIT, DISK_DELAY, FSYNC, Kind, ROUND_TRIP, seconds,
 };
 use quorate_api::{Figures, Histogram, Status};
-use quorate_env::Usage;
+use quorate_env::{CpuLoad, Usage};
 
 use crate::driver::Driver;
 use crate::node::Node;
@@ -85,6 +85,7 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
     );
     versioned(driver, figures);
     process(local.env.tasks.usage().as_ref(), figures);
+    cpu_load(local.env.tasks.cpu_load(), figures);
 }
 
 fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mut Figures) {
@@ -170,4 +171,32 @@ fn process(usage: Option<&Usage>, figures: &mut Figures) {
         "Maximum number of open file descriptors.",
         usage.and_then(|usage| usage.open_files_max),
     );
+}
+
+/// Adds the recent CPU utilization. The values stay current because the node collects its metrics
+/// every second for `/v1/history`.
+fn cpu_load(load: Option<CpuLoad>, figures: &mut Figures) {
+    figures.gauge_if_known(
+        "process_cpu_percent",
+        "CPU usage of the process in the last few seconds, as a percentage of its available cores.",
+        load.as_ref().map(|load| load.process_percent),
+    );
+    let threads = load.unwrap_or_default().threads;
+    figures.begin(
+        "thread_running_percent",
+        Kind::Gauge,
+        "Percentage of the last few seconds during which the thread ran. Reported for the main, \
+         front, I/O and shard threads.",
+    );
+    for thread in &threads {
+        figures.labelled(&[("thread", thread.name.as_str())], thread.running_percent);
+    }
+    figures.begin(
+        "thread_waiting_percent",
+        Kind::Gauge,
+        "Percentage of the last few seconds during which the thread waited for a CPU core.",
+    );
+    for thread in &threads {
+        figures.labelled(&[("thread", thread.name.as_str())], thread.waiting_percent);
+    }
 }

@@ -152,6 +152,8 @@ pub struct ShardReport {
     pub origin: Option<u64>,
     /// The most recent split in which this shard was the parent or the child.
     pub split: Option<SplitReport>,
+    /// The number of applied writes that each member has received from clients, by member number.
+    pub write_origins: BTreeMap<u64, u64>,
 }
 
 impl Node {
@@ -167,6 +169,12 @@ impl Node {
     /// Returns the error with which commands are rejected until this node has joined a cluster.
     pub fn why_it_waits(&self) -> Error {
         self.driver.borrow().replica.no_leader()
+    }
+
+    /// Returns true if this node directs Redis Cluster clients to the leader of each shard.
+    pub fn routes_directly(&self) -> bool {
+        let Driver { local, .. } = &*self.driver.borrow();
+        local.config.cluster_mode && local.config.cluster_direct_routing
     }
 
     /// Derives the configuration of this node's member of `shard` from the root group's
@@ -278,6 +286,7 @@ impl Node {
             serves: replica.has_state(),
             origin: local.identity.origin.map(|origin| origin.split),
             split: self.split_report(),
+            write_origins: replica.write_origins().clone(),
         }
     }
 

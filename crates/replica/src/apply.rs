@@ -268,6 +268,7 @@ impl Replica {
         }
         self.durability.entry_applied(entry, self.local.machine.last_records);
         addressees.messages.into_iter().for_each(|it| self.local.effects.push(Effect::Publish(it)));
+        self.writes.origins.add(self.local.leader(), addressees.direct_writes);
         self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
         self.tickets.entry_applied(&mut self.local, entry, attempted, waiting);
         self.spread_changes(addressees.authors);

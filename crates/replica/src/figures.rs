@@ -1,5 +1,7 @@
 //! Fills in the fields of a node's status that describe its replica.
 
+use std::collections::BTreeMap;
+
 use quorate_api::Status;
 use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_api::status::Role;
@@ -36,6 +38,12 @@ impl Replica {
         self.describe_log(&mut status);
         self.describe_state(&mut status);
         status
+    }
+
+    /// Returns the number of applied writes that each member has received from clients, by member
+    /// number. The counts are estimates around a change of leader, and can restart at zero.
+    pub fn write_origins(&self) -> &BTreeMap<u64, u64> {
+        &self.writes.origins.0
     }
 
     /// Why a member does not catch up, if one does not.

@@ -48,7 +48,19 @@ pub(crate) struct Access {
     alarm: Option<Sleep>,
 }
 
+/// Restores the login of a moved connection. [`Session::renew_access`] then checks the login as if
+/// the users had changed.
+impl From<Who> for Access {
+    fn from(who: Who) -> Self {
+        Self { who, ..Self::default() }
+    }
+}
+
 impl Access {
+    pub(crate) fn into_user(self) -> Who {
+        self.who
+    }
+
     /// True for a client that may do more than log in.
     pub(crate) fn is_known(&self) -> bool {
         !matches!(self.who, Who::Stranger)
@@ -152,7 +164,7 @@ impl Session {
         };
         self.access = Access { who, seen: version, free_at, is_early, alarm };
         self.node.act_under(self.access.acl_version());
-        self.profile.user.replace(self.access.name());
+        *self.profile.user.write() = self.access.name();
         let (actor, audit) = (self.profile.actor(), self.server.audit.clone());
         self.node.act_as(quorate_api::audit::Sender { actor, audit });
     }

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::AclVersion;
@@ -14,19 +15,19 @@ use crate::registry::Profile;
 use crate::server::Server;
 
 /// Opens the node's session for a connection.
-pub(crate) fn open(server: &Server, profile: &Rc<Profile>) -> Box<dyn Session> {
-    let node = server.api.open();
+pub(crate) fn open(server: &Server, profile: &Arc<Profile>) -> Box<dyn Session> {
+    let node = server.open_session();
     if !server.audit.wants_writes() {
         return node;
     }
-    let (audit, profile) = (server.audit.clone(), Rc::clone(profile));
+    let (audit, profile) = (server.audit.clone(), Arc::clone(profile));
     Box::new(AuditedSession { node, audit, profile, unanswered: VecDeque::new() })
 }
 
 struct AuditedSession {
     node: Box<dyn Session>,
     audit: Audit,
-    profile: Rc<Profile>,
+    profile: Arc<Profile>,
     /// One element for each answer that the node owes.
     unanswered: VecDeque<Submission>,
 }
@@ -121,6 +122,10 @@ impl Session for AuditedSession {
 
     fn may_be_served(&self) -> bool {
         self.node.may_be_served()
+    }
+
+    fn resume(&mut self) {
+        self.node.resume();
     }
 
     fn cut_short(&mut self) {

@@ -49,6 +49,8 @@ pub(crate) enum Blocked {
     No,
     /// All earlier commands must be answered first.
     Answers,
+    /// The connection moves to another thread once all earlier commands are answered.
+    Moving,
     /// The worker translates a large command.
     Translating(Translating),
     /// It translates commands of the transaction for which EXEC has come.
@@ -92,7 +94,8 @@ pub(crate) enum Blocked {
 impl Session {
     /// Unblocks the connection if its wait is over, and returns true then.
     pub(crate) fn poll_blocked(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some(how) = self.profile.unblocked.take()
+        if self.profile.unblocked.get().is_some()
+            && let Some(how) = self.profile.unblocked.replace(None)
             && self.end_wait(how)
         {
             return true;
@@ -107,7 +110,7 @@ impl Session {
                 self.blocked = Blocked::No;
                 return true;
             }
-            Blocked::No | Blocked::Confirmation => return false,
+            Blocked::No | Blocked::Confirmation | Blocked::Moving => return false,
             Blocked::Answers => {
                 if !self.replies.all_answered() {
                     return false;
@@ -160,10 +163,13 @@ impl Session {
     /// Looks at a blocking command. True if it has ended, or may have an answer now.
     fn poll_waiting(&mut self) -> bool {
         let waits = !self.replies.all_answered();
-        // A node sends its blocked clients away, but not those that wait on other machines.
+        // A node sends its blocked clients away, but not those that wait on other machines. A user
+        // can be deleted after the command was submitted and before the command blocked.
+        let must_close =
+            self.server.is_draining() || !self.access.is_known() || self.misses_invalidations();
         if let Blocked::Waiting { ended: ended @ None, .. } = &mut self.blocked
             && waits
-            && self.server.is_draining()
+            && must_close
         {
             *ended = Some(Unblocked::Close);
             self.node.cut_short();
@@ -225,7 +231,7 @@ impl Session {
     /// `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A client
     /// that waits for an answer, or for messages, is not idle.
     pub(crate) fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let seconds = self.server.idle_seconds_max.get();
+        let seconds = self.server.shared.idle_seconds_max.get();
         if seconds == 0 {
             self.idle_alarm = None;
             return Poll::Pending;
@@ -235,7 +241,7 @@ impl Session {
             return Poll::Pending;
         }
         let clock = &self.server.env.clock;
-        let until = || self.profile.active.get() + Duration::from_secs(seconds as u64);
+        let until = || self.profile.last_active() + Duration::from_secs(seconds as u64);
         // A new timer for each turn would cost more. So the old one fires too early, and is then
         // set again.
         loop {

@@ -66,6 +66,8 @@ impl Counted {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     calls: Cell<u64>,
+    /// Calls that were taken back after a front thread had already reported them.
+    excess_calls: Cell<u64>,
     rejected: Cell<u64>,
     failed: Cell<u64>,
     time: Cell<Duration>,
@@ -75,6 +77,13 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
+    /// Subtracts calls. The counter may have been reset or reported since it counted them.
+    fn take_back(&self, count: u64) {
+        let present = count.min(self.calls.get());
+        self.calls.set(self.calls.get() - present);
+        add(&self.excess_calls, count - present);
+    }
+
     fn is_zero(&self) -> bool {
         [&self.calls, &self.rejected, &self.failed].iter().all(|count| count.get() == 0)
     }
@@ -133,8 +142,7 @@ impl Calls {
     /// Takes back a call that was not executed after all.
     pub(crate) fn take_back(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
-            // RESETSTAT may have come in between.
-            tally.calls.set(tally.calls.get().saturating_sub(1));
+            tally.take_back(1);
         }
     }
 
@@ -190,10 +198,25 @@ impl Calls {
         commands.chain(rows).filter_map(|(spec, tally)| Some((spec, tally?.latencies()?)))
     }
 
+    /// Adds the figures of `other`, and resets `other`.
+    pub(crate) fn take_from(&self, other: &Self) {
+        for (sum, tally) in self.0.iter().zip(&other.0) {
+            add(&sum.calls, tally.calls.take());
+            sum.take_back(tally.excess_calls.take());
+            add(&sum.rejected, tally.rejected.take());
+            add(&sum.failed, tally.failed.take());
+            sum.time.set(sum.time.get().saturating_add(tally.time.take()));
+            if let Some(latencies) = tally.latencies() {
+                sum.latencies.get_or_init(Histogram::default).merge(latencies);
+                latencies.clear();
+            }
+        }
+    }
+
     /// Starts again from zero.
     pub(crate) fn reset(&self) {
         for tally in &self.0 {
-            for count in [&tally.calls, &tally.rejected, &tally.failed] {
+            for count in [&tally.calls, &tally.excess_calls, &tally.rejected, &tally.failed] {
                 count.set(0);
             }
             tally.time.set(Duration::ZERO);

@@ -1,9 +1,9 @@
 //! Applies runtime changes to settings, on behalf of CONFIG SET or the program that hosts the node.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use crate::atomic::Atomic;
 use crate::server::Server;
 use crate::settings::KEY_EVENTS;
 
@@ -19,7 +19,7 @@ const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
 /// A setting that the front-end itself keeps.
 pub(crate) struct Own<'a> {
     pub(crate) name: &'static str,
-    pub(crate) value: &'a Cell<usize>,
+    pub(crate) value: &'a Atomic<usize>,
     range: RangeInclusive<usize>,
 }
 
@@ -27,9 +27,9 @@ impl Server {
     pub(crate) fn own(&self) -> [Own<'_>; 4] {
         let own = |name, value, range| Own { name, value, range };
         [
-            own("acllog-max-len", &self.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
+            own("acllog-max-len", &self.shared.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
             own(MAXCLIENTS, &self.connections_max, 1..=MAXCLIENTS_MAX),
-            own("timeout", &self.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
+            own("timeout", &self.shared.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
             own(TRACKED_KEYS, &self.tracked_keys_max, 0..=isize::MAX.cast_unsigned()),
         ]
     }
@@ -45,7 +45,7 @@ impl Server {
     /// The names and values of those that all members share through the log.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let events = (KEY_EVENTS, self.channels().key_events().to_string());
-        let all = self.api.status().eviction.pairs().into_iter().chain([events]);
+        let all = self.api().status().eviction.pairs().into_iter().chain([events]);
         all.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
@@ -73,11 +73,11 @@ impl Server {
                 }
             }
             if own.name == TRACKED_KEYS {
-                self.api.limit_tracking(number);
+                self.api().limit_tracking(number);
             }
             let old = own.value.replace(number);
             // Idle connections must see the new limit, too.
-            self.registry.all().iter().for_each(|profile| profile.wake());
+            self.shared.registry.all().iter().for_each(|profile| profile.wake());
             return Ok(old.to_string());
         }
         let change = {

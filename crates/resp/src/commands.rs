@@ -68,7 +68,7 @@ impl Session {
                 self.info(args)
             }
             Id::Role => role::role(&self.server),
-            Id::Leader => role::leader(&self.server.api.status()),
+            Id::Leader => role::leader(&self.server.api().status()),
             Id::Slowlog => self.slowlog(args).unwrap_or_else(|error| error),
             Id::Hotkeys => self.hotkeys(args).unwrap_or_else(|error| error),
             Id::Latency => self.latency(args),

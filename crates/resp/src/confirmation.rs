@@ -117,7 +117,7 @@ impl Session {
             Barrier::Failed(_) => login.barrier = Barrier::Idle(now + RETRY_PAUSE),
             Barrier::Idle(until) if now < until => {}
             Barrier::Wanted | Barrier::Idle(_) => {
-                login.barrier = Barrier::Running(self.server.api.catch_up());
+                login.barrier = Barrier::Running(self.server.api().catch_up());
             }
         }
         let Barrier::Running(barrier) = &mut login.barrier else { return false };

@@ -5,9 +5,12 @@
 //! any reply. Their commands are executed while there is memory for the replies, and are refused
 //! after that.
 
+pub(crate) mod moving;
+
 use std::io;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
 use std::time::Duration;
 
@@ -20,11 +23,12 @@ use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
 use crate::decode::{Decoded, Decoder, Refusal};
-use crate::error;
 use crate::input::Input;
+use crate::registry::Profile;
 use crate::server::Server;
 use crate::session::{Flow, Session};
 use crate::stats;
+use crate::{audited_writes, error};
 
 /// The most commands in one turn, so that other connections get theirs.
 const TURN_COMMANDS_MAX: usize = 1024;
@@ -62,6 +66,16 @@ pub(crate) struct Connection {
     linger: Option<Sleep>,
     /// Bytes that came after the end, and were thrown away.
     thrown_away: usize,
+    /// A copy of the waker in the connection's profile, which avoids a lock in each turn.
+    waker: Option<Waker>,
+}
+
+/// The reason why a thread stops serving a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Closed,
+    /// The connection continues on another thread.
+    Moving,
 }
 
 /// What is left of a turn.
@@ -77,11 +91,18 @@ impl Budget {
 }
 
 impl Connection {
-    pub(crate) fn new(server: Rc<Server>, stream: Box<dyn Stream>) -> Self {
-        let now = server.env.clock.now();
-        let profile = server.registry.enter(stream.peer_addr(), stream.local_addr(), now);
+    pub(crate) fn new(server: Rc<Server>, profile: Arc<Profile>, stream: Box<dyn Stream>) -> Self {
+        let node = audited_writes::open(&server, &profile);
+        let mut session = Session::new(server, profile, stream.certified_names().to_vec(), node);
+        session.log_in_unasked();
+        session.note_useless_certificate();
+        Self::with_session(session, stream)
+    }
+
+    fn with_session(session: Session, stream: Box<dyn Stream>) -> Self {
+        let server = Rc::clone(&session.server);
         Self {
-            session: Session::new(Rc::clone(&server), profile, stream.certified_names().to_vec()),
+            session,
             input: Input::new(Rc::clone(&server)),
             decoder: Decoder::new(),
             spans: Vec::new(),
@@ -91,25 +112,35 @@ impl Connection {
             alarm: None,
             linger: None,
             thrown_away: 0,
+            waker: None,
             server,
             stream,
         }
     }
 
-    /// One turn. `Ready` when the connection has ended.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Runs one turn. Returns `Ready` when the connection has closed or must move.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            self.session.profile.set_waker(self.waker.insert(cx.waker().clone()));
+        }
+        self.server.follow_controls();
         match self.turn(cx) {
             Poll::Ready(Err(error)) => {
                 tracing::debug!(addr = %self.session.profile.addr, %error, "connection lost");
-                Poll::Ready(())
+                Poll::Ready(End::Closed)
             }
-            Poll::Ready(Ok(())) => Poll::Ready(()),
+            Poll::Ready(Ok(())) => Poll::Ready(End::Closed),
+            Poll::Pending if self.must_move() => Poll::Ready(End::Moving),
             Poll::Pending => Poll::Pending,
         }
     }
 
+    #[inline]
+    fn must_move(&mut self) -> bool {
+        self.server.is_sharded.get() && !self.is_done() && self.session.is_ready_to_move()
+    }
+
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.session.profile.keep_waker(cx.waker());
         if !self.session.renew_access() {
             self.session.end_access();
         }
@@ -153,6 +184,7 @@ impl Connection {
         self.note_progress(sent, before);
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
         if sent && self.is_done() {
+            self.server.follow_controls();
             // A client that was dismissed may go on writing, too. A shutdown can't wait for that.
             self.session.replies.has_last_words |=
                 self.session.profile.is_dismissed() && !self.server.is_draining();
@@ -221,6 +253,12 @@ impl Connection {
                     return Ok(true);
                 }
                 Poll::Ready(Ok(count)) => {
+                    // The client may have sent these bytes after the main thread acknowledged
+                    // CLIENT KILL or a change of permissions.
+                    self.server.follow_controls();
+                    if self.session.profile.is_killed() {
+                        return Err(io::ErrorKind::ConnectionAborted.into());
+                    }
                     stats::add(&self.server.counters.bytes_in, count as u64);
                     budget.bytes = budget.bytes.saturating_sub(count);
                     progress = true;
@@ -394,12 +432,5 @@ impl Connection {
         }
         self.input.consume(usize::MAX);
         Ok(())
-    }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.server.registry.leave(self.session.profile.id);
-        self.server.strangers.leave(self.session.profile.id);
     }
 }

@@ -1,15 +1,16 @@
 //! Stores the entries of ACL LOG: the requests that this node has recently denied, and their users.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_api::Reply;
 use quorate_api::audit::{Actor, Record};
 use quorate_env::Mono;
 
 use crate::access::Access;
+use crate::atomic::Atomic;
 use crate::diagnostics::REDACTED;
 use crate::diagnostics::sight::{HIDDEN_ADDR, Kind, Sight};
 use crate::server::Server;
@@ -96,17 +97,17 @@ struct Row {
 #[derive(Debug)]
 pub(crate) struct Denials {
     /// The setting `acllog-max-len`.
-    pub(crate) rows_max: Cell<usize>,
+    pub(crate) rows_max: Atomic<usize>,
     /// The latest one first.
-    rows: RefCell<VecDeque<Row>>,
-    next_id: Cell<i64>,
-    counts: [Cell<u64>; 4],
+    rows: Mutex<VecDeque<Row>>,
+    next_id: Atomic<i64>,
+    counts: [Atomic<u64>; 4],
 }
 
 impl Default for Denials {
     fn default() -> Self {
         let (rows, next_id, counts) = Default::default();
-        Self { rows_max: Cell::new(ROWS_MAX), rows, next_id, counts }
+        Self { rows_max: ROWS_MAX.into(), rows, next_id, counts }
     }
 }
 
@@ -121,24 +122,25 @@ fn cut_line(line: &str) -> String {
 }
 
 impl Denials {
-    fn counter(&self, reason: Reason) -> Option<&Cell<u64>> {
+    fn counter(&self, reason: Reason) -> Option<&Atomic<u64>> {
         let at = Reason::ALL.iter().position(|one| *one == reason);
         at.and_then(|at| self.counts.get(at))
     }
 
     /// How often this was denied since the start.
     pub(crate) fn count(&self, reason: Reason) -> u64 {
-        self.counter(reason).map_or(0, Cell::get)
+        self.counter(reason).map_or(0, Atomic::get)
     }
 
     pub(crate) fn note(&self, mut denial: Denial) {
+        // The lock also serializes the updates of the counters.
+        let mut rows = self.rows.lock();
         if let Some(counter) = self.counter(denial.reason) {
             counter.set(counter.get() + 1);
         }
         denial.object = cut(&denial.object);
         denial.user = cut(&denial.user);
         denial.client = cut_line(&denial.client);
-        let mut rows = self.rows.borrow_mut();
         let is_same = |row: &Row| {
             let last = &row.last;
             (last.reason, last.context, last.is_versioned)
@@ -160,7 +162,7 @@ impl Denials {
     }
 
     pub(crate) fn forget(&self) {
-        self.rows.borrow_mut().clear();
+        self.rows.lock().clear();
     }
 
     /// The latest `count` rows, without the names that are hidden from `reader`.
@@ -190,7 +192,7 @@ impl Denials {
                 field("timestamp-last-updated", time(last.wall_ms)),
             ])
         };
-        Reply::Array(self.rows.borrow().iter().take(count).map(one).collect())
+        Reply::Array(self.rows.lock().iter().take(count).map(one).collect())
     }
 }
 
@@ -202,7 +204,7 @@ impl Server {
             (Some("key"), Some(key)) => (Reason::Key, key),
             _ => (Reason::Command, &record.action),
         };
-        self.denials.note(Denial {
+        self.shared.denials.note(Denial {
             reason,
             context: "toplevel",
             object: object.clone().into(),
@@ -238,7 +240,7 @@ mod tests {
         for seconds in [1, 2, 100] {
             denials.note(denial("k".to_owned(), seconds));
         }
-        let counts: Vec<_> = denials.rows.borrow().iter().map(|row| (row.id, row.count)).collect();
+        let counts: Vec<_> = denials.rows.lock().iter().map(|row| (row.id, row.count)).collect();
         assert_eq!(counts, [(1, 1), (0, 2)]);
         assert_eq!((denials.count(Reason::Key), denials.count(Reason::Auth)), (3, 0));
     }
@@ -250,7 +252,7 @@ mod tests {
             let client = "\u{e9}".repeat(CLIENT_BYTES_MAX);
             denials.note(Denial { client, ..denial(format!("{n}{}", "x".repeat(1000)), 1) });
         }
-        let rows = denials.rows.borrow();
+        let rows = denials.rows.lock();
         assert!(rows.iter().all(|row| row.last.client.len() == CLIENT_BYTES_MAX));
         assert_eq!(rows.len(), ROWS_MAX);
         assert!(rows.iter().all(|row| row.last.object.len() == OBJECT_BYTES_MAX));
@@ -258,6 +260,6 @@ mod tests {
         drop(rows);
         denials.rows_max.set(5);
         denials.note(denial("k".to_owned(), 1));
-        assert_eq!(denials.rows.borrow().len(), 5);
+        assert_eq!(denials.rows.lock().len(), 5);
     }
 }

@@ -8,16 +8,17 @@ pub(crate) mod slow_log;
 pub(crate) mod spikes;
 pub(crate) mod unanswered;
 
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_api::{Args, CommandId};
 
-use self::hot_keys::HotKeys;
+use self::hot_keys::Periods;
 use self::monitors::Monitors;
 use self::slow_log::SlowLog;
 use self::spikes::Spikes;
+use crate::atomic::Atomic;
 use crate::options::Setting;
 use crate::words::is;
 
@@ -26,28 +27,39 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
-    pub(crate) slow_log: RefCell<SlowLog>,
-    pub(crate) spikes: RefCell<Spikes>,
-    pub(crate) hot_keys: HotKeys,
+    pub(crate) slow_log: Mutex<SlowLog>,
+    pub(crate) spikes: Mutex<Spikes>,
+    pub(crate) key_samples: Arc<Mutex<Periods>>,
     pub(crate) monitors: Monitors,
-    /// The lower one of the two thresholds.
-    pub(crate) threshold: Cell<Duration>,
+    /// The lower one of the two thresholds, in microseconds.
+    threshold_us: Atomic<u64>,
 }
 
 impl Diagnostics {
+    /// Returns the duration from which a command enters the slow log or the latency monitor.
+    #[inline]
+    pub(crate) fn threshold(&self) -> Duration {
+        Duration::from_micros(self.threshold_us.get())
+    }
+
+    /// Returns true if the threshold is zero.
+    #[inline]
+    pub(crate) fn records_all(&self) -> bool {
+        self.threshold_us.get() == 0
+    }
+
     /// With the settings that change it.
-    pub(crate) fn new() -> (Rc<Self>, [Setting; 3]) {
-        let diagnostics = Rc::new(Self::default());
+    pub(crate) fn new() -> (Arc<Self>, [Setting; 3]) {
+        let diagnostics = Arc::new(Self::default());
         let setting = |name, default: i64, least, set: fn(&Self, Option<u64>)| {
-            let diagnostics = Rc::clone(&diagnostics);
+            let diagnostics = Arc::clone(&diagnostics);
             let set = move |number: i64| {
                 set(&diagnostics, u64::try_from(number).ok());
-                let thresholds = [
-                    diagnostics.slow_log.borrow().threshold,
-                    diagnostics.spikes.borrow().threshold,
-                ];
-                let lower = thresholds.into_iter().flatten().min();
-                diagnostics.threshold.set(lower.unwrap_or(Duration::MAX));
+                let of_slow_log = diagnostics.slow_log.lock().threshold;
+                let of_spikes = diagnostics.spikes.lock().threshold;
+                let lower = of_slow_log.into_iter().chain(of_spikes).min();
+                let lower_us = lower.and_then(|lower| u64::try_from(lower.as_micros()).ok());
+                diagnostics.threshold_us.set(lower_us.unwrap_or(u64::MAX));
             };
             set(default);
             Setting::changeable(name, default.to_string(), move |text| match text.parse() {
@@ -63,14 +75,13 @@ impl Diagnostics {
         };
         let settings = [
             setting("slowlog-log-slower-than", 10_000, -1, |it, us| {
-                it.slow_log.borrow_mut().threshold = us.map(Duration::from_micros);
+                it.slow_log.lock().threshold = us.map(Duration::from_micros);
             }),
             setting("slowlog-max-len", 128, 0, |it, count| {
-                it.slow_log.borrow_mut().limit(count.unwrap_or_default());
+                it.slow_log.lock().limit(count.unwrap_or_default());
             }),
             setting("latency-monitor-threshold", 0, 0, |it, ms| {
-                it.spikes.borrow_mut().threshold =
-                    ms.filter(|ms| *ms > 0).map(Duration::from_millis);
+                it.spikes.lock().threshold = ms.filter(|ms| *ms > 0).map(Duration::from_millis);
             }),
         ];
         (diagnostics, settings)

@@ -31,12 +31,13 @@ impl Server {
     /// Tells the subscribers of this node what has changed in its group, and lets go of its clients
     /// if it is cut off. To be called after each change, and repeatedly while the node is cut off.
     pub fn topology_changed(&self) {
-        let topology = self.api.topology();
+        let topology = self.api().topology();
         // Clients that have nowhere to go are better off with their connections.
         let has_others = topology.own_group().is_some_and(|group| !group.followers.is_empty());
         self.lets_go.set(topology.is_cut_off && has_others);
+        self.publish_controls();
         if self.lets_go.get() {
-            self.registry.all().iter().for_each(|profile| let_go_if_unaware(profile));
+            self.shared.registry.all().iter().for_each(|profile| let_go_if_unaware(profile));
         }
         if topology.is_cut_off {
             return;
@@ -89,7 +90,7 @@ impl Session {
         if !is_served || !DIRECTIONS.iter().any(|name| is(args.at(1), name)) {
             return false;
         }
-        let topology = self.server.api.topology();
+        let topology = self.server.api().topology();
         topology.is_cut_off || topology.own_group().is_none()
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_api::command::Flags;
 use quorate_api::figures::Kind;
-use quorate_api::{CommandId, ErrorCode, Figures, Histogram, ReplyError, Spec};
+use quorate_api::{CommandId, Figures, Histogram, Spec};
 
-use crate::family;
 use crate::server::Server;
+use crate::{family, stats};
 
 /// A command that blocks until its client's timeout would hide the latency of its family.
 fn family_of(spec: &Spec) -> String {
@@ -18,10 +18,7 @@ fn family_of(spec: &Spec) -> String {
 
 /// The first word of an error, if scripts can't have made it up.
 fn code_of(word: &str) -> &str {
-    const FAILURES: [&str; 6] =
-        ["CLUSTERDOWN", "LOADING", "NOGROUP", "OVERLOADED", "TRYAGAIN", "UNKNOWN"];
-    let is_ours = ReplyError::from_spelled(format!("{word} ")).code != ErrorCode::Own;
-    if is_ours || FAILURES.contains(&word) { word } else { "other" }
+    if stats::is_built_in(word) { word } else { "other" }
 }
 
 impl Server {
@@ -53,8 +50,12 @@ impl Server {
         figures.counter(
             "redis_slow_commands_total",
             "Commands added to the slow log.",
-            self.diagnostics.slow_log.borrow().added,
+            self.shared.diagnostics.slow_log.lock().added,
         );
+
+        if self.is_sharded.get() {
+            self.describe_fronts(figures);
+        }
 
         // An increase is seen only in a series that was there before.
         let mut errors =
@@ -77,5 +78,24 @@ impl Server {
             "Time that clients waited for a reply, by command family.",
         );
         families.iter().for_each(|(family, all)| figures.durations(&[("family", family)], all));
+    }
+
+    fn describe_fronts(&self, figures: &mut Figures) {
+        let fronts = self.fronts.borrow();
+        figures.gauge(
+            "front_threads",
+            "Number of front threads. Only reported in a sharded cluster.",
+            fronts.len(),
+        );
+        figures.gauge(
+            "redis_front_connections",
+            "Redis client connections that front threads currently serve.",
+            fronts.iter().map(|front| front.connections.get()).sum::<usize>(),
+        );
+        figures.counter(
+            "redis_connection_moves_total",
+            "Moves of Redis client connections to or from a front thread.",
+            self.moves.get(),
+        );
     }
 }

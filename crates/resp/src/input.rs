@@ -24,14 +24,30 @@ pub(crate) struct Input {
     start: usize,
 }
 
+/// The [`Input`] of a connection that is moving to another thread.
+pub(crate) struct DetachedInput {
+    account: Account,
+    bytes: Vec<u8>,
+    start: usize,
+}
+
 /// All connections together hold too many bytes of unfinished commands.
 #[derive(Debug)]
 pub(crate) struct Overloaded;
 
 impl Input {
     pub(crate) fn new(server: Rc<Server>) -> Self {
-        let account = Account::new(Rc::clone(&server));
+        let account = Account::new(&server);
         Self { server, account, bytes: Vec::new(), start: 0 }
+    }
+
+    pub(crate) fn detach(self) -> DetachedInput {
+        DetachedInput { account: self.account, bytes: self.bytes, start: self.start }
+    }
+
+    pub(crate) fn attach(server: Rc<Server>, detached: DetachedInput) -> Self {
+        let DetachedInput { account, bytes, start } = detached;
+        Self { server, account, bytes, start }
     }
 
     /// What has not been consumed.

@@ -9,6 +9,7 @@
 //! and `encode` serializes them.
 
 mod access;
+mod atomic;
 mod audited_writes;
 mod blocked;
 mod calls;
@@ -26,6 +27,7 @@ pub mod error;
 mod failover;
 mod family;
 mod figures;
+mod fronts;
 mod inline;
 mod input;
 mod large;
@@ -54,6 +56,7 @@ use quorate_env::worker;
 pub use client::{Client, ClientError};
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
+pub use fronts::{Front, FrontApi};
 pub use inline::words_of;
 pub use options::{Options, Setting};
 pub use serve::{serve, serve_caller, turn_away};

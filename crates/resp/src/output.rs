@@ -67,7 +67,7 @@ impl Drop for Output {
     fn drop(&mut self) {
         for piece in self.full.drain(..) {
             if let Piece::Large(reply, _) = piece {
-                self.server.api.free(reply);
+                self.server.free(reply);
             }
         }
     }
@@ -88,6 +88,13 @@ pub(crate) struct Output {
     sent: usize,
 }
 
+/// The [`Output`] of a connection that is moving to another thread.
+pub(crate) struct DetachedOutput {
+    full: VecDeque<Piece>,
+    last: Vec<u8>,
+    sent: usize,
+}
+
 impl Output {
     pub(crate) fn new(server: Rc<Server>) -> Self {
         Self {
@@ -98,6 +105,18 @@ impl Output {
             last: Vec::new(),
             sent: 0,
         }
+    }
+
+    pub(crate) fn detach(mut self) -> DetachedOutput {
+        let full = std::mem::take(&mut self.full);
+        DetachedOutput { full, last: std::mem::take(&mut self.last), sent: self.sent }
+    }
+
+    pub(crate) fn attach(server: Rc<Server>, detached: DetachedOutput) -> Self {
+        let DetachedOutput { full, last, sent } = detached;
+        let full_bytes = full.iter().map(Piece::len).sum();
+        let full_capacity = full.iter().map(Piece::capacity).sum();
+        Self { server, full, full_bytes, full_capacity, last, sent }
     }
 
     /// Bytes that have not been sent.
@@ -166,7 +185,7 @@ impl Output {
         *left = if goes_on { left.saturating_sub(piece.len()) } else { 0 };
         let gone = before - *left;
         if !goes_on && let Some(Piece::Large(spent, _)) = self.full.pop_front() {
-            self.server.api.free(spent);
+            self.server.free(spent);
         }
         self.full_bytes = self.full_bytes + piece.len() - gone;
         self.full_capacity = self.full_capacity + piece.capacity() - gone;

@@ -1,18 +1,19 @@
 //! Tracks a server's open connections, so that CLIENT LIST can describe them and CLIENT KILL can
 //! close them.
 
-use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use quorate_api::audit::Actor;
-use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Consistency, Reply, Spec, TopicCounts};
 use quorate_env::Mono;
+use tokio::sync::watch;
 
+use crate::atomic::{Atomic, AtomicTime};
 use crate::encode::Protocol;
 use crate::tracking::{Mode, Options};
 
@@ -27,8 +28,8 @@ pub(crate) enum Unblocked {
 }
 
 /// The public state of a connection. It is written by that connection, and read by the commands of
-/// others.
-#[derive(Debug)]
+/// other connections, which may run on another thread.
+#[derive(Debug, Default)]
 pub(crate) struct Profile {
     pub(crate) id: u64,
     /// The client's address.
@@ -37,86 +38,52 @@ pub(crate) struct Profile {
     pub(crate) laddr: String,
     pub(crate) opened: Mono,
     /// When it last sent a command.
-    pub(crate) active: Cell<Mono>,
-    pub(crate) name: RefCell<String>,
+    pub(crate) active: AtomicTime,
+    pub(crate) name: RwLock<String>,
     /// The name of its user.
-    pub(crate) user: RefCell<Bytes>,
-    pub(crate) library: RefCell<String>,
-    pub(crate) library_version: RefCell<String>,
-    pub(crate) db: Cell<u8>,
+    pub(crate) user: RwLock<Bytes>,
+    pub(crate) library: RwLock<String>,
+    pub(crate) library_version: RwLock<String>,
+    pub(crate) db: Atomic<u8>,
     /// What it has chosen for its reads; `None`: the node's default.
-    pub(crate) consistency: Cell<Option<Consistency>>,
+    pub(crate) consistency: Atomic<Option<Consistency>>,
     /// It has sent READONLY as a client of Cluster, which adds up what PUBSUB says on all nodes.
-    pub(crate) adds_up: Cell<bool>,
+    pub(crate) adds_up: Atomic<bool>,
     /// Commands queued in MULTI; `None` outside of it.
-    pub(crate) queued: Cell<Option<usize>>,
-    pub(crate) watched: Cell<usize>,
-    pub(crate) protocol: Cell<Protocol>,
-    pub(crate) subscriptions: Cell<TopicCounts>,
-    pub(crate) tracking: Cell<Option<Options>>,
-    /// The invalidations that other connections have redirected to it.
-    pub(crate) redirected: OnceCell<Rc<Invalidations>>,
-    pub(crate) command: Cell<Option<&'static Spec>>,
-    pub(crate) subcommand: Cell<Option<&'static str>>,
-    pub(crate) no_evict: Cell<bool>,
-    pub(crate) no_touch: Cell<bool>,
-    pub(crate) is_monitor: Cell<bool>,
+    pub(crate) queued: Atomic<Option<usize>>,
+    pub(crate) watched: Atomic<usize>,
+    pub(crate) protocol: Atomic<Protocol>,
+    pub(crate) subscriptions: Atomic<TopicCounts>,
+    pub(crate) tracking: Atomic<Option<Options>>,
+    /// Another connection has named this connection in CLIENT TRACKING REDIRECT.
+    pub(crate) is_redirect_target: Atomic<bool>,
+    pub(crate) command: Atomic<Option<&'static Spec>>,
+    pub(crate) subcommand: Atomic<Option<&'static str>>,
+    pub(crate) no_evict: Atomic<bool>,
+    pub(crate) no_touch: Atomic<bool>,
+    pub(crate) is_monitor: Atomic<bool>,
     /// It runs the commands of one HTTP request.
-    pub(crate) is_http: Cell<bool>,
+    pub(crate) is_http: Atomic<bool>,
     /// It is blocked in a command.
-    pub(crate) blocked: Cell<bool>,
+    pub(crate) blocked: Atomic<bool>,
     /// CLIENT UNBLOCK can end that command.
-    pub(crate) in_wait: Cell<bool>,
+    pub(crate) in_wait: Atomic<bool>,
     /// How another connection has ended it.
-    pub(crate) unblocked: Cell<Option<Unblocked>>,
-    pub(crate) input_bytes: Cell<usize>,
-    pub(crate) input_free_bytes: Cell<usize>,
-    pub(crate) output_bytes: Cell<usize>,
+    pub(crate) unblocked: Atomic<Option<Unblocked>>,
+    pub(crate) input_bytes: Atomic<usize>,
+    pub(crate) input_free_bytes: Atomic<usize>,
+    pub(crate) output_bytes: Atomic<usize>,
     /// Since when its client has read none of its replies.
-    pub(crate) stalled: Cell<Option<Mono>>,
-    killed: Cell<bool>,
-    dismissed: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
+    pub(crate) stalled: AtomicTime,
+    killed: Atomic<bool>,
+    dismissed: Atomic<bool>,
+    waker: Mutex<Option<Waker>>,
 }
 
 impl Profile {
-    fn new(id: u64, addr: String, laddr: String, now: Mono) -> Self {
-        Self {
-            id,
-            addr,
-            laddr,
-            opened: now,
-            active: Cell::new(now),
-            name: RefCell::default(),
-            user: RefCell::default(),
-            library: RefCell::default(),
-            library_version: RefCell::default(),
-            db: Cell::new(0),
-            consistency: Cell::new(None),
-            adds_up: Cell::new(false),
-            queued: Cell::new(None),
-            watched: Cell::new(0),
-            protocol: Cell::default(),
-            subscriptions: Cell::default(),
-            tracking: Cell::new(None),
-            redirected: OnceCell::new(),
-            command: Cell::new(None),
-            subcommand: Cell::new(None),
-            no_evict: Cell::new(false),
-            no_touch: Cell::new(false),
-            is_monitor: Cell::new(false),
-            is_http: Cell::new(false),
-            blocked: Cell::new(false),
-            in_wait: Cell::new(false),
-            unblocked: Cell::new(None),
-            input_bytes: Cell::new(0),
-            input_free_bytes: Cell::new(0),
-            output_bytes: Cell::new(0),
-            stalled: Cell::new(None),
-            killed: Cell::new(false),
-            dismissed: Cell::new(false),
-            waker: RefCell::new(None),
-        }
+    /// Returns the time of the last command or reply, or else the time of the connection's start.
+    pub(crate) fn last_active(&self) -> Mono {
+        self.active.get().unwrap_or(self.opened)
     }
 
     /// Closes the connection at its next turn, which comes at once.
@@ -143,24 +110,14 @@ impl Profile {
 
     /// Gives the connection a turn.
     pub(crate) fn wake(&self) {
-        if let Some(waker) = self.waker.borrow_mut().take() {
-            waker.wake();
+        if let Some(waker) = &*self.waker.lock() {
+            waker.wake_by_ref();
         }
     }
 
-    /// Remembers how to give the connection a turn.
-    pub(crate) fn keep_waker(&self, waker: &Waker) {
-        let mut kept = self.waker.borrow_mut();
-        if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
-            *kept = Some(waker.clone());
-        }
-    }
-
-    /// Hands it an invalidation of another connection. `total` counts the bytes of all that wait.
-    pub(crate) fn redirect(&self, invalidation: Invalidation, total: &Rc<Cell<usize>>) {
-        let queue = self.redirected.get_or_init(|| Rc::new(Invalidations::new(Rc::clone(total))));
-        queue.push(invalidation);
-        self.wake();
+    /// Registers the task that serves the connection.
+    pub(crate) fn set_waker(&self, waker: &Waker) {
+        *self.waker.lock() = Some(waker.clone());
     }
 
     /// The connection that gets its invalidations; 0 for itself, -1 while it does not track.
@@ -171,7 +128,7 @@ impl Profile {
     /// The client, for the audit log.
     pub(crate) fn actor(&self) -> Actor {
         let protocol = if self.is_http.get() { "http" } else { "resp" };
-        Actor { protocol, addr: self.addr.clone(), user: Some(self.user.borrow().clone()) }
+        Actor { protocol, addr: self.addr.clone(), user: Some(self.user.read().clone()) }
     }
 
     /// Its line of CLIENT LIST.
@@ -207,20 +164,20 @@ impl Profile {
             self.id,
             self.addr,
             self.laddr,
-            self.name.borrow(),
+            self.name.read(),
             now.since(self.opened).as_secs(),
-            now.since(self.active.get()).as_secs(),
+            now.since(self.last_active()).as_secs(),
             self.db.get(),
             subscriptions.channels,
             subscriptions.patterns,
             subscriptions.shard_channels,
             input + free + output,
             self.command(),
-            String::from_utf8_lossy(&self.user.borrow()),
+            String::from_utf8_lossy(&self.user.read()),
             self.redirection(),
             self.protocol.get().number(),
-            self.library.borrow(),
-            self.library_version.borrow(),
+            self.library.read(),
+            self.library_version.read(),
         )
     }
 
@@ -243,9 +200,10 @@ const FIRST_IDS: Range<u64> = 1 << 40..1 << 52;
 /// All connections, in the order in which they were opened.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    profiles: RefCell<BTreeMap<u64, Rc<Profile>>>,
-    ids_after: Cell<u64>,
-    last_id: Cell<u64>,
+    profiles: Mutex<BTreeMap<u64, Arc<Profile>>>,
+    ids_after: Atomic<u64>,
+    last_id: Atomic<u64>,
+    departures: watch::Sender<()>,
 }
 
 impl Registry {
@@ -277,30 +235,42 @@ impl Registry {
 
     /// How many connections are open.
     pub(crate) fn len(&self) -> usize {
-        self.profiles.borrow().len()
+        self.profiles.lock().len()
     }
 
-    /// Registers a connection.
-    pub(crate) fn enter(&self, addr: String, laddr: String, now: Mono) -> Rc<Profile> {
+    /// Registers a connection. Only the main thread calls this method.
+    pub(crate) fn enter(&self, addr: String, laddr: String, now: Mono) -> Arc<Profile> {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
-        let profile = Rc::new(Profile::new(id, addr, laddr, now));
-        drop(self.profiles.borrow_mut().insert(id, Rc::clone(&profile)));
+        let profile = Arc::new(Profile { id, addr, laddr, opened: now, ..Profile::default() });
+        drop(self.profiles.lock().insert(id, Arc::clone(&profile)));
         profile
     }
 
     /// The connection with this number, while it is open.
-    pub(crate) fn get(&self, id: u64) -> Option<Rc<Profile>> {
-        self.profiles.borrow().get(&id).cloned()
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<Profile>> {
+        self.profiles.lock().get(&id).cloned()
     }
 
     /// Forgets a connection.
     pub(crate) fn leave(&self, id: u64) {
-        drop(self.profiles.borrow_mut().remove(&id));
+        drop(self.profiles.lock().remove(&id));
+        self.departures.send_replace(());
     }
 
-    /// A copy of the list, because the caller may change the registry while it iterates.
-    pub(crate) fn all(&self) -> Vec<Rc<Profile>> {
-        self.profiles.borrow().values().map(Rc::clone).collect()
+    /// Resolves when the connections that are killed by now have closed.
+    pub(crate) async fn killed_have_left(&self) {
+        let mut departures = self.departures.subscribe();
+        let killed: Vec<u64> =
+            self.profiles.lock().values().filter(|it| it.is_killed()).map(|it| it.id).collect();
+        for id in killed {
+            while self.get(id).is_some() && departures.changed().await.is_ok() {}
+        }
+    }
+
+    /// Returns a copy of the list, because the registry may change during an iteration. Omits
+    /// killed connections, which a front thread may not have closed yet.
+    pub(crate) fn all(&self) -> Vec<Arc<Profile>> {
+        self.profiles.lock().values().filter(|profile| !profile.is_killed()).cloned().collect()
     }
 }

@@ -21,7 +21,7 @@ use crate::calls::Counted;
 use crate::commands::acl::set_user::SetUser;
 use crate::encode::{self, Protocol};
 use crate::large::{LargeReply, Shape};
-use crate::output::Output;
+use crate::output::{DetachedOutput, Output};
 use crate::server::Server;
 use crate::subscriptions::Subscriptions;
 use crate::transaction::Splice;
@@ -155,6 +155,18 @@ impl Replies {
         }
     }
 
+    /// Returns the unsent output, for a move to another thread.
+    pub(crate) fn detach(self) -> DetachedOutput {
+        assert!(self.all_answered(), "a connection moves only between requests");
+        self.output.detach()
+    }
+
+    /// Takes over the unsent output from the connection's previous thread.
+    pub(crate) fn attach(&mut self, output: DetachedOutput) {
+        self.output = Output::attach(Rc::clone(&self.server), output);
+        self.weigh();
+    }
+
     /// True when no answer is awaited.
     pub(crate) fn all_answered(&self) -> bool {
         self.slots.is_empty()
@@ -173,7 +185,7 @@ impl Replies {
     /// True for more unread bytes than a connection may have before its client reads some of them.
     #[inline]
     fn is_much(&self, bytes: usize) -> bool {
-        let unread = &self.server.unread;
+        let unread = &self.server.shared.unread;
         bytes >= UNREAD_BYTES_FREE
             && !self.is_deaf
             && (unread.is_crowded() || (bytes >= OUTPUT_BYTES_PAUSE && unread.is_busy()))
@@ -196,7 +208,9 @@ impl Replies {
     /// before it has written everything.
     #[inline]
     pub(crate) fn is_refusing(&self) -> bool {
-        self.is_deaf && self.server.unread.is_crowded() && self.unsent_bytes() >= UNREAD_BYTES_FREE
+        self.is_deaf
+            && self.server.shared.unread.is_crowded()
+            && self.unsent_bytes() >= UNREAD_BYTES_FREE
     }
 
     /// The node owes one more answer, to be sent as it comes.

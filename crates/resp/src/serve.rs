@@ -12,7 +12,7 @@ use quorate_api::acl::Caller;
 use quorate_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, End};
 use crate::encode::{self, Protocol};
 use crate::server::Server;
 use crate::stats;
@@ -20,24 +20,51 @@ use crate::stats;
 /// A refused client has this long to stop writing and read the reason.
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
+/// Keeps a connection in the registry, whichever thread serves the connection.
+struct Registration<'a> {
+    server: &'a Server,
+    id: u64,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.server.shared.registry.leave(self.id);
+        self.server.strangers.leave(self.id);
+        self.server.redirected.borrow_mut().remove(&self.id);
+    }
+}
+
+fn open(server: &Rc<Server>, stream: Box<dyn Stream>) -> (Connection, Registration<'_>) {
+    let now = server.env.clock.now();
+    let profile = server.shared.registry.enter(stream.peer_addr(), stream.local_addr(), now);
+    let registration = Registration { server, id: profile.id };
+    (Connection::new(Rc::clone(server), profile, stream), registration)
+}
+
 /// Serves one connection until either side closes it.
 pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     if let Some(refusal) = server.refusal() {
         return say_goodbye(&server, stream, &refusal).await;
     }
     stats::add(&server.counters.accepted, 1);
-    let mut connection = Connection::new(server, stream);
-    poll_fn(|cx| connection.poll(cx)).await;
+    let (mut connection, _registration) = open(&server, stream);
+    while poll_fn(|cx| connection.poll(cx)).await == End::Moving {
+        // Keep the session with the node, because WAIT needs the index of its last write.
+        let (detached, mut node) = connection.detach();
+        let Some(returned) = server.serve_on_front(detached).await else { return };
+        node.resume();
+        connection = Connection::attach(Rc::clone(&server), *returned, node);
+    }
 }
 
 /// Serves the connection inside of the process over which an HTTP request runs its commands. It
 /// speaks RESP3, and is logged in as `caller`. The limit on connections has counted its HTTP
 /// client.
 pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: Caller) {
-    let mut connection = Connection::new(server, stream);
+    let (mut connection, _registration) = open(&server, stream);
     let session = &mut connection.session;
     session.profile.is_http.set(true);
-    session.profile.library.replace("http".to_owned());
+    *session.profile.library.write() = "http".to_owned();
     session.set_protocol(Protocol::Resp3);
     session.log_in_caller(caller);
     poll_fn(|cx| connection.poll(cx)).await;

@@ -1,22 +1,30 @@
-//! Holds the state that all Redis connections of a node share.
+//! Holds the state that the Redis connections of a thread, and of the whole node, share.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use quorate_api::acl::Logins;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_api::topology::Group;
-use quorate_api::tracking::TRACKED_KEYS_DEFAULT;
-use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
+use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT};
+use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
 use quorate_env::Env;
+use tokio::sync::watch;
 
+use crate::atomic::Atomic;
 use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
 use crate::denials::Denials;
 use crate::diagnostics::Diagnostics;
+use crate::diagnostics::hot_keys::HotKeys;
+use crate::fronts::sharing::Controls;
+use crate::fronts::{FrontApi, FrontHandle};
 use crate::options::{Certificates, Options, RaiseFileLimit, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
@@ -33,22 +41,54 @@ pub(crate) const BUFFER_KEPT_BYTES_MAX: usize = 64 * 1024;
 /// A fresh buffer's size.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
+/// The state that all threads of a node share.
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub(crate) registry: Registry,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) denials: Denials,
+    /// An idle connection is closed after this many seconds; 0: never.
+    pub(crate) idle_seconds_max: Atomic<usize>,
+    /// Bytes of unfinished commands and transactions, of all connections.
+    held_bytes: AtomicUsize,
+    pub(crate) unread: Unread,
+    pub(crate) worker: Worker,
+    pub(crate) controls: watch::Sender<Controls>,
+    /// The counters that front threads have reported and the main thread has not collected yet.
+    pub(crate) front_counters: Mutex<Counters>,
+}
+
+/// The thread on which a [`Server`] runs, with that thread's access to the node.
+pub(crate) enum Thread {
+    Main(Rc<dyn Api>),
+    Front {
+        api: Box<dyn FrontApi>,
+        changes: RefCell<watch::Receiver<Controls>>,
+        /// The last value from `changes` that this thread has applied.
+        controls: RefCell<Controls>,
+    },
+}
+
 /// What the connections of one thread share. Connections hold it as `Rc<Server>`.
 pub struct Server {
-    pub(crate) api: Rc<dyn Api>,
+    pub(crate) thread: Thread,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) is_sharded: Cell<bool>,
+    /// The front threads to which the main thread sends busy connections.
+    pub(crate) fronts: RefCell<Vec<Rc<FrontHandle>>>,
+    /// The number of moves to or from a front thread.
+    pub(crate) moves: Cell<u64>,
     /// Set when the member has loaded its data.
     channels: OnceCell<Rc<dyn Channels>>,
     pub(crate) env: Env,
-    pub(crate) registry: Registry,
     pub(crate) counters: Counters,
-    pub(crate) diagnostics: Rc<Diagnostics>,
+    pub(crate) hot_keys: HotKeys,
     pub(crate) password: Option<String>,
     pub(crate) logins: Logins,
     /// Set when the member has loaded its data.
     roster: OnceCell<Rc<Roster>>,
     /// Grows with each change of users; never 0.
     pub(crate) users_version: Cell<u64>,
-    pub(crate) denials: Denials,
     pub(crate) audit: Audit,
     pub(crate) tap: quorate_api::traffic::Tap,
     /// The node's default for reads.
@@ -68,28 +108,26 @@ pub struct Server {
     /// 40 random hexadecimal digits, new after each start.
     pub(crate) run_id: String,
     pub(crate) settings: RefCell<Vec<Setting>>,
-    pub(crate) connections_max: Cell<usize>,
+    pub(crate) connections_max: Atomic<usize>,
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
-    /// An idle connection is closed after this many seconds; 0: never.
-    pub(crate) idle_seconds_max: Cell<usize>,
     /// The setting `tracking-table-max-keys`.
-    pub(crate) tracked_keys_max: Cell<usize>,
+    pub(crate) tracked_keys_max: Atomic<usize>,
     /// Bytes of the invalidations that wait for all connections.
     pub(crate) invalidation_bytes: Rc<Cell<usize>>,
+    /// The invalidations that other connections have redirected, by the ID of the recipient.
+    pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
     pub(crate) pause: Cell<Option<Pause>>,
-    draining: Cell<bool>,
+    pub(crate) draining: Cell<bool>,
     /// False once the member is known to have loaded its data.
     loading: Cell<bool>,
-    /// Bytes of unfinished commands and transactions, of all connections.
-    held_bytes: Cell<usize>,
-    pub(crate) unread: Unread,
-    pub(crate) worker: Worker,
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
 
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Server").field("connections", &self.registry.len()).finish_non_exhaustive()
+        f.debug_struct("Server")
+            .field("connections", &self.shared.registry.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -114,18 +152,27 @@ impl Server {
         let run_id = random_id(&env);
         let random = run_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
         let registry = Registry::new(random.unwrap_or_default());
+        let shared = Arc::new(Shared { registry, diagnostics, ..Shared::default() });
+        Self::on_thread(Thread::Main(api), shared, run_id, env, Options { settings, ..options })
+    }
+
+    /// Creates the server of the calling thread.
+    pub(crate) fn on_thread(
+        thread: Thread,
+        shared: Arc<Shared>,
+        run_id: String,
+        env: Env,
+        options: Options,
+    ) -> Rc<Self> {
         Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
             channels: OnceCell::new(),
             roster: OnceCell::new(),
             users_version: Cell::new(1),
-            denials: Denials::default(),
             strangers: Strangers::default(),
-            api,
             run_id,
-            registry,
             counters: Counters::default(),
-            diagnostics,
+            hot_keys: HotKeys::new(Arc::clone(&shared.diagnostics.key_samples)),
             logins: Logins::new(options.password.as_deref(), options.is_unlocked),
             password: options.password,
             version: options.version,
@@ -139,37 +186,77 @@ impl Server {
             audit: options.audit,
             tap: options.tap,
             consistency: options.consistency,
-            settings: RefCell::new(settings),
-            connections_max: Cell::new(options.connections_max),
+            settings: RefCell::new(options.settings),
+            connections_max: options.connections_max.into(),
             raise_file_limit: options.raise_file_limit,
-            idle_seconds_max: Cell::new(0),
-            tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
+            tracked_keys_max: TRACKED_KEYS_DEFAULT.into(),
             invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
             draining: Cell::new(false),
-            loading: Cell::new(true),
-            held_bytes: Cell::new(0),
-            unread: Unread::default(),
-            worker: Worker::default(),
+            loading: Cell::new(matches!(thread, Thread::Main(_))),
             spare_buffers: RefCell::default(),
+            redirected: RefCell::default(),
+            is_sharded: Cell::new(false),
+            fronts: RefCell::default(),
+            moves: Cell::new(0),
+            thread,
+            shared,
             env,
         })
     }
 
+    #[inline]
+    pub(crate) fn is_front(&self) -> bool {
+        matches!(self.thread, Thread::Front { .. })
+    }
+
+    /// Returns the node's interface, which only the main thread has.
+    pub(crate) fn api(&self) -> &dyn Api {
+        match &self.thread {
+            Thread::Main(api) => &**api,
+            Thread::Front { .. } => unreachable!("a front thread executes only data commands"),
+        }
+    }
+
+    pub(crate) fn open_session(&self) -> Box<dyn Session> {
+        match &self.thread {
+            Thread::Main(api) => api.open(),
+            Thread::Front { api, .. } => api.open(),
+        }
+    }
+
+    /// Frees a large value on a worker thread.
+    pub(crate) fn free(&self, garbage: Box<dyn Send>) {
+        match &self.thread {
+            Thread::Main(api) => api.free(garbage),
+            Thread::Front { api, .. } => api.free(garbage),
+        }
+    }
+
+    /// Begins or ends CLIENT PAUSE on all threads.
+    pub(crate) fn set_pause(&self, pause: Option<Pause>) {
+        self.pause.set(pause);
+        self.publish_controls();
+    }
+
     /// Numbers the connections from 1, for tests that name them. To be called before the first one.
     pub fn number_connections_from_one(&self) {
-        self.registry.number_after(0);
+        self.shared.registry.number_after(0);
     }
 
     /// The front-end's own figures.
     pub fn stats(&self) -> Stats {
-        self.counters.stats(self.registry.len(), self.env.clock.now())
+        let rate_of_fronts = self.collect_counters();
+        let mut stats = self.counters.stats(self.shared.registry.len(), self.env.clock.now());
+        stats.commands_per_second += rate_of_fronts;
+        stats
     }
 
     /// Lets every connection answer what it has read, then close; new ones are told so and closed.
     pub fn drain(&self) {
         self.draining.set(true);
-        for profile in self.registry.all() {
+        self.publish_controls();
+        for profile in self.shared.registry.all() {
             profile.dismiss();
         }
     }
@@ -188,7 +275,7 @@ impl Server {
     pub(crate) fn is_loading(&self) -> bool {
         // This runs for each command. A member loads only once, so it is not asked again.
         if self.loading.get() {
-            self.loading.set(self.api.is_loading());
+            self.loading.set(self.api().is_loading());
             if !self.loading.get() {
                 self.follow_users();
             }
@@ -198,7 +285,7 @@ impl Server {
 
     /// Subscribes to changes of users.
     fn follow_users(&self) {
-        let (roster, me) = (self.api.roster(), Weak::clone(&self.me));
+        let (roster, me) = (self.api().roster(), Weak::clone(&self.me));
         roster.listen(move || {
             if let Some(server) = me.upgrade() {
                 server.users_changed();
@@ -211,29 +298,34 @@ impl Server {
     /// Makes every connection check its rights again, even a blocked or subscribed one.
     fn users_changed(&self) {
         self.users_version.set(self.users_version.get() + 1);
-        for profile in self.registry.all() {
+        self.publish_controls();
+        for profile in self.shared.registry.all() {
             profile.wake();
         }
     }
 
     /// The users as this node knows them.
     pub(crate) fn users(&self) -> Arc<Users> {
-        self.roster.get().map_or_else(|| self.api.roster().users(), |roster| roster.users())
+        match (&self.thread, self.roster.get()) {
+            (Thread::Front { controls, .. }, _) => Arc::clone(&controls.borrow().users),
+            (Thread::Main(_), Some(roster)) => roster.users(),
+            (Thread::Main(api), None) => api.roster().users(),
+        }
     }
 
     /// The member's pub/sub.
     pub(crate) fn channels(&self) -> Rc<dyn Channels> {
         if self.is_loading() {
-            return self.api.channels();
+            return self.api().channels();
         }
-        Rc::clone(self.channels.get_or_init(|| self.api.channels()))
+        Rc::clone(self.channels.get_or_init(|| self.api().channels()))
     }
 
     /// Why no further connection is served.
     pub(crate) fn refusal(&self) -> Option<Answer> {
         if self.is_draining() {
             // This tells clients that nothing was changed, and that they can ask another member.
-            let status = self.api.status();
+            let status = self.api().status();
             let leader = leading(&status).filter(|leader| leader.node != status.node);
             let hint = leader.map(|leader| leader.addr.clone());
             return Some(Err(Error::NotApplied {
@@ -241,7 +333,7 @@ impl Server {
                 hint,
             }));
         }
-        (self.registry.len() >= self.connections_max.get()).then(|| self.too_many())
+        (self.shared.registry.len() >= self.connections_max.get()).then(|| self.too_many())
     }
 
     pub(crate) fn too_many(&self) -> Answer {
@@ -269,31 +361,38 @@ impl Server {
 
 /// Counts a connection's unfinished commands against the server's limit.
 pub(crate) struct Account {
-    server: Rc<Server>,
+    shared: Arc<Shared>,
     bytes: usize,
 }
 
 impl Account {
-    pub(crate) fn new(server: Rc<Server>) -> Self {
-        Self { server, bytes: 0 }
+    pub(crate) fn new(server: &Server) -> Self {
+        Self { shared: Arc::clone(&server.shared), bytes: 0 }
     }
 
     /// Sets the connection's part to `bytes`. False, without a change, if that would exceed the
     /// limit.
+    #[inline]
     pub(crate) fn hold(&mut self, bytes: usize) -> bool {
-        let others = self.server.held_bytes.get().saturating_sub(self.bytes);
-        if bytes > self.bytes && others + bytes > PENDING_BYTES_MAX {
-            return false;
+        bytes == self.bytes || self.change_to(bytes)
+    }
+
+    fn change_to(&mut self, bytes: usize) -> bool {
+        let change = |total: usize| {
+            let total = total - self.bytes + bytes;
+            (bytes < self.bytes || total <= PENDING_BYTES_MAX).then_some(total)
+        };
+        let total = &self.shared.held_bytes;
+        let fits = total.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok();
+        if fits {
+            self.bytes = bytes;
         }
-        self.server.held_bytes.set(others + bytes);
-        self.bytes = bytes;
-        true
+        fits
     }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
-        let others = self.server.held_bytes.get().saturating_sub(self.bytes);
-        self.server.held_bytes.set(others);
+        self.shared.held_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -12,12 +12,12 @@ mod reporting;
 pub(crate) mod tapping;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use quorate_api::{Answer, Consistency};
 use quorate_env::clock::Sleep;
 
 use crate::access::Access;
-use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
 use crate::commands::sync::state::SyncOptions;
@@ -26,6 +26,7 @@ use crate::decode::Trust;
 use crate::diagnostics::monitors::Feed;
 use crate::diagnostics::unanswered::Unanswered;
 use crate::encode::Protocol;
+use crate::fronts::placement::Placement;
 use crate::registry::Profile;
 use crate::replies::Replies;
 use crate::server::{Account, Server};
@@ -63,7 +64,7 @@ pub(crate) enum Flow {
 /// One connection's state, apart from its socket and buffers.
 pub(crate) struct Session {
     pub(crate) server: Rc<Server>,
-    pub(crate) profile: Rc<Profile>,
+    pub(crate) profile: Arc<Profile>,
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: Replies,
     /// The next answer, while the worker has it.
@@ -87,7 +88,7 @@ pub(crate) struct Session {
     pub(crate) meter: Meter,
     unanswered: Unanswered,
     /// Set by MONITOR.
-    pub(crate) feed: Option<Rc<Feed>>,
+    pub(crate) feed: Option<Arc<Feed>>,
     pub(crate) multi: Option<Multi>,
     pub(crate) watches: Watches,
     /// The response to a failed check of watched keys, which replaces the response to their EXEC.
@@ -109,16 +110,18 @@ pub(crate) struct Session {
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
     pub(crate) idle_alarm: Option<(Sleep, usize)>,
+    pub(crate) placement: Placement,
 }
 
 impl Session {
     pub(crate) fn new(
         server: Rc<Server>,
-        profile: Rc<Profile>,
+        profile: Arc<Profile>,
         certified_names: Vec<String>,
+        node: Box<dyn quorate_api::Session>,
     ) -> Self {
-        let mut session = Self {
-            node: audited_writes::open(&server, &profile),
+        Self {
+            node,
             replies: Replies::new(Rc::clone(&server)),
             preparing: None,
             measured_bytes: None,
@@ -141,18 +144,16 @@ impl Session {
             tracking: None,
             executed: Executed::Command,
             copies: 0,
-            account: Account::new(Rc::clone(&server)),
+            account: Account::new(&server),
             consistency: None,
             sync_options: SyncOptions::default(),
             blocked: Blocked::No,
             ending: false,
             idle_alarm: None,
+            placement: Placement::default(),
             server,
             profile,
-        };
-        session.log_in_unasked();
-        session.note_useless_certificate();
-        session
+        }
     }
 
     /// Which limits the decoder applies.

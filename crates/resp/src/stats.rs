@@ -59,12 +59,30 @@ pub(crate) fn add(counter: &Cell<u64>, count: u64) {
     counter.set(counter.get().wrapping_add(count));
 }
 
+/// Returns true if `word` begins one of Quorate's own errors. Scripts can make up other words.
+pub(crate) fn is_built_in(word: &str) -> bool {
+    const FAILURES: [&str; 6] =
+        ["CLUSTERDOWN", "LOADING", "NOGROUP", "OVERLOADED", "TRYAGAIN", "UNKNOWN"];
+    FAILURES.contains(&word) || ReplyError::from_spelled(format!("{word} ")).code != ErrorCode::Own
+}
+
 impl Counters {
     /// Commands executed in one turn of a connection.
     pub(crate) fn count_commands(&self, now: Mono, count: u64) {
         add(&self.commands, count);
+        self.count_rate(now, count);
+    }
+
+    /// Adds commands to the rate of the current second.
+    #[inline]
+    pub(crate) fn count_rate(&self, now: Mono, count: u64) {
         let (second, current, last) = self.rate_at(now);
         self.rate.set((second, current + count, last));
+    }
+
+    /// Returns the number of commands in the last full second.
+    pub(crate) fn commands_per_second(&self, now: Mono) -> u64 {
+        self.rate_at(now).2
     }
 
     fn rate_at(&self, now: Mono) -> (u64, u64, u64) {
@@ -104,19 +122,33 @@ impl Counters {
     /// Starts again from zero. `status` has the node's present counters.
     pub(crate) fn reset(&self, status: &Status) {
         **self.status_at_reset.borrow_mut() = status.clone();
-        for counter in [
-            &self.accepted,
-            &self.refused,
-            &self.commands,
-            &self.bytes_in,
-            &self.bytes_out,
-            &self.cut,
-        ] {
-            counter.set(0);
-        }
         self.calls.follow_scripts(&status.script_calls);
+        self.clear();
+    }
+
+    fn totals(&self) -> [&Cell<u64>; 6] {
+        [&self.accepted, &self.refused, &self.commands, &self.bytes_in, &self.bytes_out, &self.cut]
+    }
+
+    /// Resets everything except the rate.
+    pub(crate) fn clear(&self) {
+        self.totals().into_iter().for_each(|counter| counter.set(0));
         self.calls.reset();
         self.errors.borrow_mut().clear();
+    }
+
+    /// Adds everything except the rate from `other`, and clears `other`.
+    pub(crate) fn take_from(&self, other: &Self) {
+        for (total, more) in self.totals().into_iter().zip(other.totals()) {
+            add(total, more.take());
+        }
+        self.calls.take_from(&other.calls);
+        let mut errors = self.errors.borrow_mut();
+        for (word, count) in other.errors.take() {
+            let fits = errors.len() < ERROR_KINDS_MAX || errors.contains_key(&word);
+            let word = if fits || is_built_in(&word) { word } else { "ERR".to_owned() };
+            *errors.entry(word).or_default() += count;
+        }
     }
 
     /// The figures.
@@ -126,7 +158,7 @@ impl Counters {
             connections_accepted: self.accepted.get(),
             connections_refused: self.refused.get(),
             commands: self.commands.get(),
-            commands_per_second: self.rate_at(now).2,
+            commands_per_second: self.commands_per_second(now),
             bytes_in: self.bytes_in.get(),
             bytes_out: self.bytes_out.get(),
             errors: self.errors.borrow().clone(),

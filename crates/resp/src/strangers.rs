@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::registry::Profile;
@@ -15,14 +15,14 @@ const SHARE: usize = 4;
 
 /// The strangers of a node, by the numbers of their connections.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(RefCell<BTreeMap<u64, Rc<Profile>>>);
+pub(crate) struct Strangers(RefCell<BTreeMap<u64, Arc<Profile>>>);
 
 impl Strangers {
     /// Registers a stranger. If there are too many, the oldest is closed, so that a new client
     /// always has time to log in.
-    pub(crate) fn enter(&self, profile: &Rc<Profile>, connections_max: usize) {
+    pub(crate) fn enter(&self, profile: &Arc<Profile>, connections_max: usize) {
         let mut strangers = self.0.borrow_mut();
-        drop(strangers.insert(profile.id, Rc::clone(profile)));
+        drop(strangers.insert(profile.id, Arc::clone(profile)));
         if strangers.len() > (connections_max / SHARE).max(1)
             && let Some((_, oldest)) = strangers.pop_first()
         {

@@ -122,7 +122,7 @@ impl Session {
             self.replies.push_with(|out, _| out.extend_from_slice(bytes));
         }
         if command.confirmations.len() > 1 {
-            self.server.api.free(command);
+            self.server.free(command);
         }
     }
 

@@ -16,6 +16,7 @@ use quorate_api::{Args, CommandId, Reply, Spec, acl};
 
 use crate::blocked::Blocked;
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
+use crate::registry::Profile;
 use crate::session::Session;
 use crate::words::is;
 
@@ -194,7 +195,7 @@ impl Session {
     /// Moves invalidations on, as long as the client has little to read. True if more may wait.
     #[inline]
     pub(crate) fn move_invalidations(&mut self, waker: &Waker) -> bool {
-        if self.tracking.is_none() && self.profile.redirected.get().is_none() {
+        if self.tracking.is_none() && !self.profile.is_redirect_target.get() {
             return false;
         }
         self.move_own(waker);
@@ -216,7 +217,7 @@ impl Session {
         if matches!(self.blocked, Blocked::Multi { .. }) {
             return;
         }
-        let target = redirect.and_then(|id| self.server.registry.get(id));
+        let target = redirect.and_then(|id| self.server.shared.registry.get(id));
         while (target.is_some() || self.has_memory_to_push())
             && let Some(invalidation) = queue.take()
         {
@@ -225,7 +226,7 @@ impl Session {
             match (told, &target, redirect) {
                 (None, ..) => {}
                 (Some(told), Some(target), _) => {
-                    target.redirect(told, &self.server.invalidation_bytes);
+                    self.redirect(told, target);
                 }
                 (Some(_), None, Some(id)) => self.tell_broken_redirect(id),
                 // RESP2 has no place for it.
@@ -233,6 +234,13 @@ impl Session {
                 (Some(told), None, None) => self.push_invalidation(&told),
             }
         }
+    }
+
+    /// Queues an invalidation for the connection `target`.
+    fn redirect(&self, invalidation: Invalidation, target: &Profile) {
+        let new = || Rc::new(Invalidations::new(Rc::clone(&self.server.invalidation_bytes)));
+        self.server.redirected.borrow_mut().entry(target.id).or_insert_with(new).push(invalidation);
+        target.wake();
     }
 
     fn push_invalidation(&mut self, invalidation: &Invalidation) {
@@ -266,7 +274,9 @@ impl Session {
     }
 
     fn move_redirected(&mut self) {
-        let Some(queue) = self.profile.redirected.get().cloned() else { return };
+        let Some(queue) = self.server.redirected.borrow().get(&self.profile.id).cloned() else {
+            return;
+        };
         // In RESP2, only a subscriber can tell a message from a reply.
         let listens = self.replies.protocol == Protocol::Resp3 || self.only_listens();
         while self.has_memory_to_push()

@@ -9,8 +9,8 @@
 //! A client may send a whole pipeline before it reads the first reply, so waiting for the client to
 //! read would deadlock. Its commands are executed up to the limit, and refused beyond it.
 
-use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_api::limits::{
     UNREAD_BYTES_EASY, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX, UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
@@ -18,6 +18,7 @@ use quorate_api::limits::{
 use quorate_api::{Args, CommandId, Error, Spec, command::Flags};
 use quorate_env::Mono;
 
+use crate::atomic::AtomicTime;
 use crate::server::Server;
 
 /// The shortest time between two searches for stalled clients. A search visits every connection.
@@ -26,33 +27,34 @@ const LOOK_MS_MIN: u64 = 1_000;
 /// The unread replies of all connections.
 #[derive(Debug, Default)]
 pub(crate) struct Unread {
-    bytes: Cell<usize>,
+    bytes: AtomicUsize,
     /// The time of the last search for stalled clients.
-    looked: Cell<Option<Mono>>,
+    looked: AtomicTime,
 }
 
 impl Unread {
     /// The bytes that count against the limit.
+    #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.get()
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// True when a client that leaves more than a little unread has to read before more is
     /// answered.
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
-        self.bytes.get() > UNREAD_BYTES_EASY
+        self.bytes() > UNREAD_BYTES_EASY
     }
 
     /// True when there is not even memory for errors.
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes.get() >= UNREAD_BYTES_MAX
+        self.bytes() >= UNREAD_BYTES_MAX
     }
 
     /// True when one more value might be too much.
     #[inline]
     pub(crate) fn is_crowded(&self) -> bool {
-        self.bytes.get() > UNREAD_BYTES_MAX - VALUE_BYTES_MAX
+        self.bytes() > UNREAD_BYTES_MAX - VALUE_BYTES_MAX
     }
 }
 
@@ -60,7 +62,7 @@ impl Server {
     /// True if there is memory for a reply of this size. If not, stalled clients are closed.
     pub(crate) fn has_memory_to_answer(&self, bytes: usize) -> bool {
         let fits =
-            bytes <= UNREAD_BYTES_FREE || self.unread.bytes.get() + bytes <= UNREAD_BYTES_MAX;
+            bytes <= UNREAD_BYTES_FREE || self.shared.unread.bytes() + bytes <= UNREAD_BYTES_MAX;
         if !fits {
             self.close_stalled();
         }
@@ -71,11 +73,11 @@ impl Server {
     pub(crate) fn close_stalled(&self) {
         let now = self.env.clock.now();
         let millis = |since: Mono| now.since(since).as_millis();
-        if self.unread.looked.get().is_some_and(|at| millis(at) < LOOK_MS_MIN.into()) {
+        if self.shared.unread.looked.get().is_some_and(|at| millis(at) < LOOK_MS_MIN.into()) {
             return;
         }
-        self.unread.looked.set(Some(now));
-        for profile in self.registry.all() {
+        self.shared.unread.looked.set(Some(now));
+        for profile in self.shared.registry.all() {
             let stalled = profile.stalled.get();
             if profile.output_bytes.get() > UNREAD_BYTES_FREE
                 && stalled.is_some_and(|since| millis(since) >= UNREAD_STALL_MS_MAX.into())
@@ -120,8 +122,8 @@ impl Share {
     #[inline]
     pub(crate) fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            let all = &self.server.unread.bytes;
-            all.set(all.get() - self.bytes + bytes);
+            let all = &self.server.shared.unread.bytes;
+            all.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
             self.bytes = bytes;
         }
     }

@@ -20,6 +20,7 @@ mod events;
 pub(crate) mod growth;
 mod kept_sizes;
 mod key_events;
+mod leader_affinity;
 mod leader_balance;
 mod lifecycle;
 mod members;
@@ -133,6 +134,8 @@ struct Inner {
     overdue_copies: RefCell<Vec<ShardId>>,
     /// The earliest time at which leader balancing may start another leadership transfer.
     next_transfer: Cell<Mono>,
+    /// Tracks which node receives the writes of each local shard.
+    affinities: RefCell<BTreeMap<ShardId, leader_affinity::Affinity>>,
     changes: watch::Sender<()>,
     watermarks: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
@@ -174,6 +177,7 @@ impl Machine {
             confirmed: RefCell::default(),
             overdue_copies: RefCell::default(),
             next_transfer: Cell::default(),
+            affinities: RefCell::default(),
             changes: watch::Sender::new(()),
             watermarks: RefCell::default(),
             samples: RefCell::default(),

@@ -3,7 +3,8 @@
 //!
 //! The router implements [`Api`], so the protocol front-ends use it like an unsharded node. The
 //! front-ends, the router and the node's member of the root group share one thread. Each shard
-//! member runs on its own thread, on this node or on another node.
+//! member runs on its own thread, on this node or on another node. Each [`front`] thread has an
+//! additional router for busy Redis connections.
 //!
 //! # Terms
 //!
@@ -33,7 +34,8 @@
 //!
 //! 1. [`session`] saves a copy of the request, and [`submission`] divides it into parts.
 //! 2. [`client`] queues the submission, and [`routes`] appends each part to its upstream's batch.
-//!    The batches are sent at the end of the event loop iteration.
+//!    The batches are sent at the end of the event loop iteration, unless [`write_rounds`] waits
+//!    for the writes of more clients.
 //! 3. [`relay`] submits the parts to the member. If the member is on another node, [`remote`]
 //!    carries the batches and events over the network.
 //! 4. [`client_table`] delivers each response to its client, and [`scatter_gather`] merges the
@@ -45,11 +47,13 @@
 mod admin;
 mod alarms;
 mod blocked;
+mod budget;
 mod client;
 mod client_table;
 mod divide;
 mod exchange;
 mod export;
+mod front;
 mod group;
 mod group_set;
 mod layout;
@@ -75,6 +79,7 @@ mod sums;
 mod tests;
 mod tracker;
 mod upstream_sessions;
+mod write_rounds;
 
 use std::rc::Rc;
 
@@ -91,6 +96,7 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::backup::Reader;
 
+pub use self::front::{FrontRouter, MainThread};
 use self::session::RoutedSession;
 use self::shard_access::Host;
 use self::shared::Shared;
@@ -218,7 +224,7 @@ impl Api for Router {
     }
 
     fn free(&self, garbage: Box<dyn Send>) {
-        self.shared.root.free(garbage);
+        self.shared.root().free(garbage);
     }
 
     fn roster(&self) -> Rc<Roster> {
@@ -255,7 +261,7 @@ impl Api for Router {
     }
 
     fn limit_tracking(&self, keys_max: usize) {
-        self.shared.root.limit_tracking(keys_max);
+        self.shared.root().limit_tracking(keys_max);
         self.shared.table.borrow_mut().routes.limit_tracking(keys_max);
     }
 

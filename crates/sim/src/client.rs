@@ -64,6 +64,8 @@ pub struct Clients {
     pub padding: Rc<str>,
     /// Some writes over HTTP have an idempotency key, and are repeated.
     pub names: bool,
+    /// Redis clients add commands that make their connections move between a node's threads.
+    pub moves: bool,
     /// A hash tag of each shard. Without shards there is one, which is empty.
     pub tags: Rc<[String]>,
 }
@@ -79,6 +81,7 @@ impl Clients {
             nodes: nodes.into(),
             padding: "".into(),
             names: true,
+            moves: false,
             tags: tags(0).into(),
         }
     }

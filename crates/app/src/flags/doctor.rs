@@ -9,7 +9,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
     name: "doctor",
     about: "Diagnoses problems in a cluster and on this host, and suggests fixes",
     after: "The command queries the node at --addr and all other members, and checks their \
-        clocks, disks, connectivity, versions and limits. With --data-dir, it also measures the \
+        clocks, disks, connectivity, versions and limits. If a node is saturated, the command \
+        names the thread that limits the request rate. With --data-dir, it also measures the \
         fsync latency and free space of a local disk.\n\n\
         Exit codes: 0 if there are no problems or only advice, 1 if there is a problem, 2 for a \
         usage error.\n\n\

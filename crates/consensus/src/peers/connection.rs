@@ -76,6 +76,18 @@ impl Connection {
         }
     }
 
+    /// Prepares the connection for another thread, which must call the returned function.
+    pub fn detach(self) -> impl FnOnce() -> Self + Send {
+        let Self { env, mut stream, waiting, sending, buffer, deframer, parts, .. } = self;
+        let (beat_every, message_bytes_max) = (self.beat_every, self.message_bytes_max);
+        move || {
+            // If the socket cannot move to this thread's executor, it still works on the old one.
+            drop(stream.move_to_this_thread());
+            let new = Self::new(&env, stream, beat_every, message_bytes_max);
+            Self { waiting, sending, buffer, deframer, parts, ..new }
+        }
+    }
+
     /// Queues a message. An empty one is a beat, which the other end's owner does not see.
     pub fn send(&mut self, message: impl Into<Bytes>) {
         self.waiting.push_back(message.into());

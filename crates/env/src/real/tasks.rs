@@ -2,17 +2,22 @@
 
 use std::future::Future as _;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle, ScopedJoinHandle};
+use std::time::Instant;
 
+use super::load::LoadMeter;
 use super::platform::{Native, Platform as _};
 use super::usage;
 use crate::tasks::{Job, Lane, Task, Tasks};
-use crate::usage::Usage;
+use crate::usage::{CpuLoad, Usage};
 
-#[derive(Debug)]
-pub(super) struct RealTasks;
+#[derive(Debug, Default)]
+pub(super) struct RealTasks {
+    meter: Arc<LoadMeter>,
+}
 
 /// A thread that runs jobs until its queue is closed.
 #[derive(Debug)]
@@ -60,7 +65,12 @@ impl Tasks for RealTasks {
         name: &str,
         main: Box<dyn FnOnce() -> Task + Send>,
     ) -> std::io::Result<()> {
-        super::thread(name, main).map(drop)
+        let (meter, thread_name) = (Arc::clone(&self.meter), name.to_owned());
+        let measured = move || {
+            meter.add_this_thread(thread_name);
+            main()
+        };
+        super::thread(name, measured).map(drop)
     }
 
     fn wake_later(&self, waker: &Waker) {
@@ -87,6 +97,10 @@ impl Tasks for RealTasks {
 
     fn usage(&self) -> Option<Usage> {
         usage::usage()
+    }
+
+    fn cpu_load(&self) -> Option<CpuLoad> {
+        self.meter.load(Instant::now())
     }
 }
 
@@ -138,7 +152,7 @@ mod tests {
 
     #[test]
     fn jobs_that_gather_run_in_order_and_each_on_a_thread_of_its_own() {
-        let (lane, (done, all)) = (RealTasks.gathering_lane("gathers"), channel());
+        let (lane, (done, all)) = (RealTasks::default().gathering_lane("gathers"), channel());
         for number in 0..20 {
             let done = done.clone();
             lane.submit(Box::new(move || done.send((number, thread::current())).unwrap()));

@@ -5,6 +5,7 @@ use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use quorate_api::{Figures, MemberPolicy, Status};
+use quorate_env::CpuLoad;
 use serde::Serialize;
 
 use super::shard::Shard;
@@ -170,6 +171,8 @@ pub struct Report {
     pub obstacles: Vec<String>,
     /// The cores that it may use; 0 if that is not known.
     pub cores: u64,
+    /// The recent CPU utilization. Lists no threads if the node does not report utilization.
+    pub cpu: CpuLoad,
 }
 
 impl Report {
@@ -223,6 +226,7 @@ impl Report {
             changes: status.changes(),
             obstacles: status.obstacles(),
             cores: number("cores"),
+            cpu: super::cpu::of_figures(figures),
         }
     }
 
@@ -294,6 +298,7 @@ impl Report {
             }
         }
         report.unprotected_workers = super::eviction::unprotected_workers(text);
+        report.cpu = super::cpu::of_info(text);
         report.shards = Shard::parse_all(text, &report.id)?;
         (!report.role.is_empty()).then_some(report)
     }

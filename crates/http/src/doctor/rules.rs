@@ -69,6 +69,7 @@ pub fn of_member(report: &Report) -> Vec<Finding> {
     }
     findings.push(disk_of(report));
     findings.extend(limits_of(report));
+    findings.extend(super::cpu::bottleneck(report));
     findings.extend(super::eviction::queues_at_risk(report));
     findings.extend(certificates_of(report));
     findings

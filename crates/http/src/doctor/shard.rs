@@ -31,6 +31,8 @@ pub struct Shard {
     pub is_moving: bool,
     /// The writes and reads of that member since the last step of a split or a move.
     pub recent_commands: (u64, u64),
+    /// The name of the node that is the preferred leader because it receives most of the writes.
+    pub client_node: Option<String>,
     /// The report of that member. It has only what is about the Raft group. If the node has none,
     /// or one that is new, the leader and the members are those that another node has reported.
     pub own: Report,
@@ -51,6 +53,7 @@ impl Shard {
             placement: placement.unwrap_or_default().to_vec(),
             is_moving: status.is_moving,
             recent_commands: status.recent_commands,
+            client_node: status.client_node.clone(),
             own: Report {
                 role: status.role().to_owned(),
                 leader: known.leader,
@@ -85,6 +88,7 @@ impl Shard {
                 "placement" => {
                     shard.placement = value.split_terminator(',').map(Into::into).collect();
                 }
+                "client_node" => shard.client_node = Some(value.to_owned()),
                 "moving" => shard.is_moving = value == "1",
                 "recent_writes" => shard.recent_commands.0 = value.parse().ok()?,
                 "recent_reads" => shard.recent_commands.1 = value.parse().ok()?,

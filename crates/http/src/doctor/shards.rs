@@ -69,6 +69,9 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     let is_in_zone =
         |voter: &&Member| from.members.iter().any(|it| it.id == voter.id && Some(&it.zone) == zone);
     let should_hand_over = |shard: &&Shard| {
+        if shard.leader().is_some_and(|leader| shard.client_node.as_ref() == Some(&leader.id)) {
+            return false;
+        }
         let mut fit = Vec::from_iter(shard.own.members.iter().filter(|it| it.voter && it.alive));
         if fit.iter().any(is_in_zone) {
             fit.retain(is_in_zone);
@@ -261,6 +264,15 @@ mod tests {
         let name = |line: &str| line.split(':').next().map(str::to_owned);
         lines.retain(|line| changes.iter().all(|change| name(change) != name(line)));
         Report::parse(&format!("{}\n{}", lines.join("\n"), changes.join("\n"))).unwrap()
+    }
+
+    #[test]
+    fn leadership_on_the_node_of_the_clients_needs_no_advice() {
+        for (last, state) in [("n1", State::Well), ("n2", State::Advice)] {
+            let last = format!("shard2_client_node:{last}");
+            let from = report(&["shard2_leader:1", "shard1_client_node:n1", &last]);
+            assert_eq!(leaders(&from, &Shard::among(&[&from])).unwrap().state, state);
+        }
     }
 
     #[test]

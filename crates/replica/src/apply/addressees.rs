@@ -32,6 +32,8 @@ pub(crate) struct Addressees {
     pub(crate) flushes: Vec<Flushed>,
     /// The revisions that signing sessions have written, each with its signature.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
+    /// The number of writes in the entry that were not forwarded.
+    pub(crate) direct_writes: u64,
 }
 
 impl Addressees {
@@ -49,12 +51,14 @@ impl Addressees {
             overtaken: Vec::new(),
             flushes: Vec::new(),
             authors: Vec::new(),
+            direct_writes: 0,
         }
     }
 
     /// The next `count` writes of the entry are `owner`'s.
     pub(crate) fn begin(&mut self, writes: &mut Writes, owner: Owner, count: u64, now: Mono) {
         let Owner::Origin { node, forward } = owner else { return };
+        writes.origins.add(Some(node), count);
         if node != self.own {
             return;
         }
@@ -68,7 +72,11 @@ impl Addressees {
 
     /// The client that waits for the next answer to `owner`.
     pub(crate) fn next(&mut self, owner: Owner) -> Option<Waiter> {
-        self.waiters(owner)?.next()
+        let waiter = self.waiters(owner)?.next();
+        if owner == Owner::Proposer && !waiter.as_ref().is_some_and(Waiter::is_placed) {
+            self.direct_writes += 1;
+        }
+        waiter
     }
 
     /// The part of `owner` that is answered next has made these `flushes`.

@@ -23,6 +23,7 @@ use crate::propose::free_space::Bounds;
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::group_commit::GroupCommit;
+use crate::write::origins::Origins;
 use crate::write::placed::{Interposed, Needs, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
@@ -276,6 +277,7 @@ pub(crate) struct Writes {
     pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
+    pub(crate) origins: Origins,
 }
 
 /// Where a placed read is.

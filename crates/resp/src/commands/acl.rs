@@ -102,7 +102,7 @@ impl Session {
         if !are_many {
             return self.reply(list());
         }
-        let listing = async move { Ok(server.worker.work(&*server.env.tasks, list).await) };
+        let listing = async move { Ok(server.shared.worker.work(&*server.env.tasks, list).await) };
         self.replies.await_told((Box::pin(listing), of, self.muted));
         // The reply may be large, and no limit counts it while it waits.
         self.blocked = Blocked::Answers;
@@ -229,7 +229,7 @@ impl Session {
         let count = match option {
             None => 10,
             Some(option) if is(option, "RESET") => {
-                self.server.denials.forget();
+                self.server.shared.denials.forget();
                 return Reply::Ok;
             }
             Some(count) => match integer(count) {
@@ -237,7 +237,7 @@ impl Session {
                 None => return Reply::not_an_integer(),
             },
         };
-        self.server.denials.tell(count, self.server.env.clock.now(), &self.access)
+        self.server.shared.denials.tell(count, self.server.env.clock.now(), &self.access)
     }
 
     fn dry_run(&self, args: Args<'_>) -> Result<Reply, Reply> {

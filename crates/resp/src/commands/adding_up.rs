@@ -13,7 +13,7 @@ const GLIDE_CLUSTER: &str = "glide_management_connection";
 impl Session {
     /// True if the client of this connection gets the subscribers from another node.
     pub(crate) fn counts_at_the_master(&self) -> bool {
-        let (library, is_readonly) = (self.profile.library.borrow(), self.profile.adds_up.get());
+        let (library, is_readonly) = (self.profile.library.read(), self.profile.adds_up.get());
         // These send READONLY to all nodes but their master, which may not lead any more: without
         // a MOVED they keep it.
         if ["ioredis", "iovalkey"].iter().any(|name| library.starts_with(name)) {
@@ -37,7 +37,7 @@ impl Session {
 
     /// True if a connection of this name comes from the same host.
     fn has_neighbour_called(&self, name: &str) -> bool {
-        let (host, all) = (host_and_port(&self.profile.addr).0, self.server.registry.all());
-        all.iter().any(|it| *it.name.borrow() == name && host_and_port(&it.addr).0 == host)
+        let (host, all) = (host_and_port(&self.profile.addr).0, self.server.shared.registry.all());
+        all.iter().any(|it| *it.name.read() == name && host_and_port(&it.addr).0 == host)
     }
 }

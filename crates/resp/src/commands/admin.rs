@@ -48,7 +48,7 @@ impl Session {
                 let request = AdminRequest::Wait { index, replicas, timeout_ms };
                 self.blocked = Blocked::Replicas {
                     command,
-                    administering: self.server.api.administer(request),
+                    administering: self.server.api().administer(request),
                     muted: self.muted,
                     forever: timeout_ms == 0,
                 };
@@ -66,7 +66,7 @@ impl Session {
             return Flow::Later;
         }
         self.blocked = Blocked::Kill {
-            administering: self.server.api.administer(AdminRequest::KillScript),
+            administering: self.server.api().administer(AdminRequest::KillScript),
             muted: self.muted,
         };
         self.profile.blocked.set(true);
@@ -85,9 +85,9 @@ impl Session {
             }
         };
         let id = integer(args.at(2)).ok_or_else(Reply::not_an_integer)?;
-        self.server.registry.check_id(id)?;
-        let all = self.server.registry.all();
-        let waiting = all.iter().find(|it| it.id.cast_signed() == id && it.in_wait.take());
+        self.server.shared.registry.check_id(id)?;
+        let all = self.server.shared.registry.all();
+        let waiting = all.iter().find(|it| it.id.cast_signed() == id && it.in_wait.replace(false));
         Ok(Reply::Int(waiting.map_or(0, |profile| {
             profile.unblocked.set(Some(how));
             profile.wake();
@@ -136,7 +136,7 @@ impl Session {
     /// wait, as in Redis.
     pub(crate) fn count_replicas(&self) -> Administering {
         let index = self.node.seen_index();
-        self.server.api.administer(AdminRequest::Wait { index, replicas: 0, timeout_ms: 0 })
+        self.server.api().administer(AdminRequest::Wait { index, replicas: 0, timeout_ms: 0 })
     }
 }
 

@@ -1,12 +1,14 @@
 //! Implements the CLIENT command, which lists, configures and closes connections.
 
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::DEFAULT_USER;
 use quorate_api::{Args, Consistency, Reply};
 
+use crate::blocked::Blocked;
+use crate::calls::Counted;
 use crate::commands::{help, text};
 use crate::decode::integer;
 use crate::registry::Profile;
@@ -36,9 +38,9 @@ impl Session {
     pub(crate) fn client(&mut self, args: Args<'_>) -> Reply {
         let result = match args.at(1).to_ascii_uppercase().as_slice() {
             b"ID" => Ok(Reply::Int(self.profile.id.cast_signed())),
-            b"GETNAME" => Ok(bulk_or_nil(&self.profile.name.borrow())),
+            b"GETNAME" => Ok(bulk_or_nil(&self.profile.name.read())),
             b"SETNAME" => name(args.at(2)).map(|name| {
-                drop(self.profile.name.replace(name));
+                *self.profile.name.write() = name;
                 Reply::Ok
             }),
             b"SETINFO" => self.set_info(args),
@@ -75,7 +77,7 @@ impl Session {
         } else {
             return Err(Reply::err(format!("Unrecognized option '{}'", shown(args.at(2)))));
         };
-        drop(place.replace(plain(what, args.at(3))?));
+        *place.write() = plain(what, args.at(3))?;
         Ok(Reply::Ok)
     }
 
@@ -127,7 +129,7 @@ impl Session {
     }
 
     fn list(&self, args: Args<'_>) -> Result<Reply, Reply> {
-        let mut profiles = self.server.registry.all();
+        let mut profiles = self.server.shared.registry.all();
         match args.get(2) {
             None => {}
             Some(option) if is(option, "TYPE") && args.len() == 4 => {
@@ -137,10 +139,10 @@ impl Session {
             Some(option) if is(option, "ID") && args.len() > 3 => {
                 let number = |id: &[u8]| integer(id).ok_or_else(|| Reply::err("Invalid client ID"));
                 let ids: Vec<i64> = args.iter_from(3).map(number).collect::<Result<_, _>>()?;
-                ids.iter().try_for_each(|id| self.server.registry.check_id(*id))?;
+                ids.iter().try_for_each(|id| self.server.shared.registry.check_id(*id))?;
                 let find = |id: &i64| {
                     let found = profiles.iter().find(|profile| profile.id.cast_signed() == *id);
-                    found.map(Rc::clone)
+                    found.cloned()
                 };
                 profiles = ids.iter().filter_map(find).collect();
             }
@@ -149,6 +151,19 @@ impl Session {
         let now = self.server.env.clock.now();
         let (sight, own) = (crate::diagnostics::sight::Sight::of(&self.access), self.access.name());
         Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
+    }
+
+    /// Runs CLIENT KILL, and replies when the front threads have closed the connections. Until
+    /// then, a blocked command of such a connection could still pop an element.
+    pub(crate) fn kill_and_wait(&mut self, of: Counted, args: Args<'_>) {
+        let reply = self.kill(args).unwrap_or_else(|error| error);
+        let shared = Arc::clone(&self.server.shared);
+        let closing = async move {
+            shared.registry.killed_have_left().await;
+            Ok(reply)
+        };
+        self.replies.await_told((Box::pin(closing), of, self.muted));
+        self.blocked = Blocked::Answers;
     }
 
     fn kill(&mut self, args: Args<'_>) -> Result<Reply, Reply> {
@@ -160,7 +175,7 @@ impl Session {
             };
         }
         let filter = Filter::parse(args)?;
-        filter.id.map_or(Ok(()), |id| self.server.registry.check_id(id.cast_signed()))?;
+        filter.id.map_or(Ok(()), |id| self.server.shared.registry.check_id(id.cast_signed()))?;
         let is_there =
             |name: &&[u8]| *name == DEFAULT_USER || self.server.users().get(name).is_some();
         if let Some(name) = filter.user.filter(|name| !is_there(name)) {
@@ -172,7 +187,7 @@ impl Session {
     fn kill_matching(&mut self, filter: &Filter<'_>) -> i64 {
         let now = self.server.env.clock.now();
         let mut count = 0;
-        for profile in self.server.registry.all() {
+        for profile in self.server.shared.registry.all() {
             let age = now.since(profile.opened).as_secs();
             let is_me = profile.id == self.profile.id;
             if !filter.matches(&profile, age) || (is_me && filter.skips_me) {
@@ -284,7 +299,7 @@ impl<'a> Filter<'a> {
             && self.addr.is_none_or(|addr| addr == profile.addr.as_bytes())
             && self.laddr.is_none_or(|laddr| laddr == profile.laddr.as_bytes())
             && self.kind.is_none_or(|kind| kind == ClientKind::of(profile))
-            && self.user.is_none_or(|user| user == &**profile.user.borrow())
+            && self.user.is_none_or(|user| user == &**profile.user.read())
             && self.age_min.is_none_or(|age_min| age >= age_min)
     }
 }

@@ -33,8 +33,12 @@ impl Server {
 
     /// Returns the topology that Cluster clients see.
     pub(crate) fn cluster_topology(&self) -> Topology {
-        let topology = self.api.topology();
-        if self.routes_directly(&self.api.status()) { topology } else { topology.with_one_master() }
+        let topology = self.api().topology();
+        if self.routes_directly(&self.api().status()) {
+            topology
+        } else {
+            topology.with_one_master()
+        }
     }
 }
 

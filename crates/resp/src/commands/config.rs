@@ -42,7 +42,7 @@ impl Session {
         } else if is(args.at(1), "SET") {
             self.config_set(args).unwrap_or_else(|reply| reply)
         } else if is(args.at(1), "RESETSTAT") {
-            self.server.counters.reset(&self.server.api.status());
+            self.server.reset_counters();
             Reply::Ok
         } else if is(args.at(1), "REWRITE") {
             Reply::err(
@@ -88,7 +88,7 @@ impl Session {
     /// Refuses `pairs` for this `reason` if they change a setting of eviction.
     fn keeps_eviction(&self, pairs: &[Pair], reason: &str) -> Result<(), Reply> {
         for (name, value) in pairs.iter().filter(|(name, _)| is_of_eviction(name)) {
-            let present = self.server.api.status().eviction;
+            let present = self.server.api().status().eviction;
             let mut wanted = present;
             if wanted.set(name, value).is_err() || wanted != present {
                 return Err(failed(name, reason));
@@ -143,7 +143,7 @@ impl Session {
 
     /// The leader that this node follows, as `replicaof` shows it.
     fn followed(&self) -> String {
-        let status = self.server.api.status();
+        let status = self.server.api().status();
         let leader = leading(&status).filter(|_| status.role != Role::Leader);
         leader.map_or_else(String::new, |leader| {
             let (host, port) = host_and_port(&leader.addr);
@@ -169,7 +169,7 @@ impl Session {
                 "replicaof" | "slaveof" => value = self.followed(),
                 settings::KEY_EVENTS => value = self.server.channels().key_events().to_string(),
                 _ if is_of_eviction(name) => {
-                    let all = self.server.api.status().eviction.pairs().into_iter();
+                    let all = self.server.api().status().eviction.pairs().into_iter();
                     value = all.filter(|(known, _)| *known == name).map(|(_, it)| it).collect();
                 }
                 _ => {}

@@ -100,7 +100,7 @@ impl Session {
             );
         }
         if let Some(name) = name {
-            self.profile.name.replace(name);
+            *self.profile.name.write() = name;
         }
         if let Some(protocol) = hello.protocol {
             self.set_protocol(protocol);
@@ -109,7 +109,7 @@ impl Session {
     }
 
     fn introduce(&self) -> Reply {
-        let is_master = self.server.replicas(&self.server.api.status()).is_some();
+        let is_master = self.server.replicas(&self.server.api().status()).is_some();
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
         // Order matters: in RESP2 this is a flat list, and clients know Redis' fields by their
@@ -140,7 +140,7 @@ impl Session {
         self.set_protocol(Protocol::Resp2);
         self.set_consistency(None);
         self.log_in_unasked();
-        drop(self.profile.name.take());
+        self.profile.name.write().clear();
         self.profile.adds_up.set(false);
         self.profile.no_evict.set(false);
         self.profile.no_touch.set(false);

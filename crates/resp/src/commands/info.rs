@@ -97,7 +97,7 @@ impl Session {
     pub(crate) fn info(&self, args: Args<'_>) -> Reply {
         let facts = Facts {
             session: self,
-            status: self.server.api.status(),
+            status: self.server.api().status(),
             stats: self.server.stats(),
             usage: self.server.env.tasks.usage(),
         };
@@ -159,7 +159,7 @@ fn server(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn clients(facts: &Facts<'_>, lines: &mut Lines) {
     let server = &facts.session.server;
-    let profiles = server.registry.all();
+    let profiles = server.shared.registry.all();
     let blocked = profiles.iter().filter(|profile| profile.blocked.get()).count();
     let watching = profiles.iter().filter(|profile| profile.watched.get() > 0).count();
     let watched: usize = profiles.iter().map(|profile| profile.watched.get()).sum();
@@ -229,7 +229,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("mem_fragmentation_ratio", format_args!("{whole}.{part:02}"));
     }
     // Unread replies, without the small buffer that every connection has.
-    lines.put("mem_clients_normal", facts.session.server.unread.bytes());
+    lines.put("mem_clients_normal", facts.session.server.shared.unread.bytes());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
     lines.put_counters_since_reset(facts, Category::Memory);
     lines.put("number_of_cached_scripts", facts.status.scripts);
@@ -292,10 +292,10 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("pubsubshard_channels", topics.shard_channels);
     lines.put("client_output_buffer_limit_disconnections", facts.session.server.counters.cut.get());
     for reason in Reason::ALL {
-        lines.put(reason.field(), facts.session.server.denials.count(reason));
+        lines.put(reason.field(), facts.session.server.shared.denials.count(reason));
     }
     lines.put("total_error_replies", stats.errors.values().sum::<u64>());
-    let tracked = facts.session.server.api.tracking();
+    let tracked = facts.session.server.api().tracking();
     lines.put("tracking_total_keys", tracked.keys);
     lines.put("tracking_total_items", tracked.items);
     lines.put("tracking_total_prefixes", tracked.prefixes);
@@ -374,7 +374,7 @@ fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {
     let server = &facts.session.server;
-    let topology = server.api.topology();
+    let topology = server.api().topology();
     let group = topology.own_group();
     lines.put("sentinel_masters", u8::from(group.is_some()));
     lines.put("sentinel_tilt", 0);
@@ -515,7 +515,7 @@ fn members(lines: &mut Lines, status: &Status) {
 
 /// All that `/metrics` has. The samples of a figure with labels are numbered.
 fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
-    for Figure { name, samples, of_shards, .. } in facts.session.server.api.figures().all() {
+    for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             let value = match value {
                 Value::Number(number) if labels.is_empty() => number.clone(),

@@ -31,7 +31,7 @@ impl Session {
         } else if is(subcommand, "DOCTOR") {
             return text(self.latency_doctor());
         }
-        let events = &mut self.server.diagnostics.spikes.borrow_mut().events;
+        let events = &mut self.server.shared.diagnostics.spikes.lock().events;
         let history = events.iter().find(|(name, _)| name.as_bytes() == args.at(2));
         if is(subcommand, "LATEST") {
             Reply::Array(events.iter().map(|(name, history)| latest(name, history)).collect())
@@ -54,6 +54,7 @@ impl Session {
 
     fn latency_histograms(&mut self, args: Args<'_>) -> Reply {
         self.read_meter();
+        self.server.collect_counters();
         let is_wanted = |name: &str| {
             let container = name.split('|').next().unwrap_or(name);
             let fits = |word: &[u8]| {
@@ -69,7 +70,7 @@ impl Session {
     }
 
     fn latency_doctor(&self) -> String {
-        let (figures, mut lines) = (self.server.api.figures(), Vec::new());
+        let (figures, mut lines) = (self.server.api().figures(), Vec::new());
         for (name, what, high_ms, advice) in EXAMINED {
             let figure = figures.all().iter().filter(|figure| figure.name == name);
             for (labels, value) in figure.flat_map(|figure| &figure.samples) {
@@ -84,7 +85,7 @@ impl Session {
         if !lines.is_empty() {
             lines.insert(0, "Since this node started:".to_owned());
         }
-        let spikes = self.server.diagnostics.spikes.borrow();
+        let spikes = self.server.shared.diagnostics.spikes.lock();
         for (event, History { samples, worst_ms }) in &spikes.events {
             let count = samples.len();
             lines

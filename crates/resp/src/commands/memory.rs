@@ -18,7 +18,7 @@ fn share(part: u64, whole: u64, scale: u128) -> Reply {
 
 impl Session {
     pub(crate) fn memory(&self, args: Args<'_>) -> Reply {
-        let status = self.server.api.status();
+        let status = self.server.api().status();
         if is(args.at(1), "STATS") {
             self.memory_stats(&status)
         } else {
@@ -42,7 +42,7 @@ impl Session {
         let of_data = [
             ("peak.allocated", number(peak)),
             ("total.allocated", number(used)),
-            ("clients.normal", number(self.server.unread.bytes())),
+            ("clients.normal", number(self.server.shared.unread.bytes())),
             ("overhead.total", number(used - dataset)),
             ("keys.count", number(keys)),
             ("keys.bytes-per-key", number(used.checked_div(keys).unwrap_or_default())),
@@ -56,7 +56,7 @@ impl Session {
     fn memory_doctor(&self, status: &Status) -> String {
         let (used, limit) = (status.engine_memory_bytes, status.max_memory_bytes);
         let resident = self.server.env.tasks.usage().map_or(0, |usage| usage.resident_bytes);
-        let unread = self.server.unread.bytes() as u64;
+        let unread = self.server.shared.unread.bytes() as u64;
         let mut lines = Vec::new();
         if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
             lines.push(format!(

@@ -15,7 +15,7 @@ impl Session {
         }
         if self.feed.is_none() {
             self.feed =
-                self.server.diagnostics.monitors.add(&self.profile, Sight::of(&self.access));
+                self.server.shared.diagnostics.monitors.add(&self.profile, Sight::of(&self.access));
         }
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
@@ -42,13 +42,13 @@ impl Session {
             // Its rights have changed.
             (self.feed, self.ending) = (None, true);
         }
-        let Some(feed) = self.feed.as_ref().filter(|it| !it.lines.borrow().is_empty()) else {
+        let Some(feed) = self.feed.as_ref().filter(|it| !it.lines.lock().is_empty()) else {
             return false;
         };
         if self.replies.unsent_bytes() >= UNREAD_BYTES_FREE {
             return true;
         }
-        let lines = feed.lines.take();
+        let lines = std::mem::take(&mut *feed.lines.lock());
         self.replies.put_with(|out, _| out.extend_from_slice(&lines));
         false
     }

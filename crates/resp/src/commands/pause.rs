@@ -39,14 +39,14 @@ impl Session {
             pause.until = pause.until.max(old.until);
             pause.writes_only &= old.writes_only;
         }
-        self.server.pause.set(Some(pause));
+        self.server.set_pause(Some(pause));
         Ok(Reply::Ok)
     }
 
     /// CLIENT UNPAUSE.
     pub(crate) fn unpause(&self) -> Reply {
-        self.server.pause.set(None);
-        self.server.registry.all().iter().for_each(|profile| profile.wake());
+        self.server.set_pause(None);
+        self.server.shared.registry.all().iter().for_each(|profile| profile.wake());
         Reply::Ok
     }
 
@@ -59,7 +59,7 @@ impl Session {
     ) -> bool {
         let clock = &self.server.env.clock;
         if clock.now() >= pause.until {
-            self.server.pause.set(None);
+            self.server.set_pause(None);
             return false;
         }
         let Some(spec) = found.filter(|_| self.access.is_known()) else { return false };
@@ -73,7 +73,7 @@ impl Session {
             CommandId::Script | CommandId::Function => {
                 subcommands::find(spec.id, args.at(1)).is_some_and(|it| it.flags.has(Flags::WRITE))
             }
-            _ => spec.flags.has(Flags::WRITE) && !self.server.api.is_read_only_script(spec, args),
+            _ => spec.flags.has(Flags::WRITE) && !self.server.api().is_read_only_script(spec, args),
         };
         let waits = match spec.id {
             // Unlike in Redis, this does not wait. Otherwise nobody could end a pause of all

@@ -50,7 +50,7 @@ impl Server {
 
 /// ROLE.
 pub(crate) fn role(server: &Server) -> Reply {
-    let status = &server.api.status();
+    let status = &server.api().status();
     if let Some(others) = server.replicas(status) {
         // As in Redis, a replica is listed when it has the data.
         let others = others.filter(|member| !member.is_catching_up);

@@ -25,7 +25,7 @@ impl Session {
         if asks("MYID") {
             return self.my_id();
         }
-        let (name, topology) = (&self.server.master_name, self.server.api.topology());
+        let (name, topology) = (&self.server.master_name, self.server.api().topology());
         let Some(group) = topology.own_group() else { return crate::error::no_topology() };
         if asks("MASTERS") {
             return Reply::Array(vec![master(name, group)]);
@@ -50,7 +50,7 @@ impl Session {
 
     /// SENTINEL MYID and CLUSTER MYID.
     pub(crate) fn my_id(&self) -> Reply {
-        let status = self.server.api.status();
+        let status = self.server.api().status();
         if status.node == 0 {
             return Reply::err("this node is in no cluster yet, and so has no id");
         }

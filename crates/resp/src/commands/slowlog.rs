@@ -43,7 +43,7 @@ fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Vec<Reply> {
 impl Session {
     /// Subcommand and number of arguments are already checked.
     pub(crate) fn slowlog(&self, args: Args<'_>) -> Result<Reply, Reply> {
-        let mut log = self.server.diagnostics.slow_log.borrow_mut();
+        let mut log = self.server.shared.diagnostics.slow_log.lock();
         Ok(if is(args.at(1), "GET") {
             let with_execution = is(args.at(3), "WITHEXECUTION");
             let entries = log.latest(count("slowlog", args, with_execution.into())?);
@@ -69,7 +69,7 @@ impl Session {
         if !is(args.at(1), "TOP") {
             return Ok(help::help("HOTKEYS"));
         }
-        let all = self.server.diagnostics.hot_keys.hottest(self.server.env.clock.now());
+        let all = self.server.hot_keys.hottest(self.server.env.clock.now());
         let known = all.into_iter().filter(|(_, key, _)| self.access.may_know(key));
         let row = |(db, key, commands): (u8, Vec<u8>, u64)| {
             let key = Reply::Bulk(key.into());

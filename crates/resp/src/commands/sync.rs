@@ -94,7 +94,7 @@ impl Session {
             Ok(record) => {
                 let consistency =
                     consistency.or(self.consistency).unwrap_or(Consistency::Linearizable);
-                let backing = self.server.api.export(export, consistency);
+                let backing = self.server.api().export(export, consistency);
                 self.blocked = Blocked::Sync(Box::new(Sending::Asked(backing, Some(record))));
             }
         }

@@ -133,11 +133,11 @@ impl Session {
                         ));
                     }
                     let id = integer(id).ok_or_else(Reply::not_an_integer)?;
-                    self.server.registry.check_id(id)?;
+                    self.server.shared.registry.check_id(id)?;
                     let id = u64::try_from(id).ok();
                     let missing =
                         || Reply::err("The client ID you want redirect to does not exist");
-                    let id = id.filter(|id| self.server.registry.get(*id).is_some());
+                    let id = id.filter(|id| self.server.shared.registry.get(*id).is_some());
                     request.redirect = Some(id.ok_or_else(missing)?);
                 }
                 () => return Err(Reply::syntax()),
@@ -171,6 +171,10 @@ impl Session {
         }
         self.tracking = self.tracking.take().or(new);
         self.profile.tracking.set(Some(options));
+        if let Some(target) = redirect.and_then(|id| self.server.shared.registry.get(id)) {
+            target.is_redirect_target.set(true);
+            target.wake();
+        }
         Ok(())
     }
 
@@ -178,7 +182,7 @@ impl Session {
         let queue = Rc::new(Invalidations::new(Rc::clone(&self.server.invalidation_bytes)));
         let tracker = self.node.track(Rc::clone(&queue))?;
         // The setting may be from before the node had loaded its data.
-        self.server.api.limit_tracking(self.server.tracked_keys_max.get());
+        self.server.api().limit_tracking(self.server.tracked_keys_max.get());
         let (prefixes, caching) = (BTreeSet::new(), Caching::Unsaid);
         Ok(Box::new(Tracking { tracker, queue, options, prefixes, caching }))
     }

@@ -79,7 +79,7 @@ impl Session {
         }
         multi.translate(|| self.format());
         if multi.is_too_large() {
-            self.server.api.free(Box::new(multi));
+            self.server.free(Box::new(multi));
             return self
                 .reply(error::exec_abort_because("ERR transaction exceeds maximum allowed size"));
         }
@@ -104,7 +104,10 @@ impl Session {
             return self.reply(answer.unwrap_or(Reply::NilArray));
         }
         let due = due(&transaction);
-        if due == Due::Write && self.server.unread.is_crowded() && returns_something(&transaction) {
+        if due == Due::Write
+            && self.server.shared.unread.is_crowded()
+            && returns_something(&transaction)
+        {
             return self.answer(&Err(overloaded()));
         }
         if transaction.calls.is_empty() && transaction.watches.len() > 1 && self.has_shards() {

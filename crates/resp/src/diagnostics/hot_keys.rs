@@ -4,10 +4,12 @@
 //! counter takes over the counter with the lowest count. With N counters, any key that accounts for
 //! more than 1/N of the samples is guaranteed to have a counter.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_env::Mono;
 
 /// The number of counters.
@@ -30,23 +32,25 @@ struct Counter {
     inherited: u64,
 }
 
+/// The samples of all threads.
 #[derive(Debug, Default)]
-struct Periods {
+pub(crate) struct Periods {
     current: Vec<Counter>,
     previous: Vec<Counter>,
     /// The number of the current one since the clock's beginning.
     number: u64,
     samples: u64,
-    /// How many commands the next sample stands for.
-    weight: u64,
     random: u64,
 }
 
+/// Samples the commands of one thread.
 #[derive(Debug, Default)]
 pub(crate) struct HotKeys {
     /// Commands to pass over before the next sample.
     skipped: Cell<u64>,
-    periods: RefCell<Periods>,
+    /// How many commands the next sample stands for.
+    weight: Cell<u64>,
+    periods: Arc<Mutex<Periods>>,
 }
 
 impl Periods {
@@ -78,6 +82,10 @@ impl Periods {
 }
 
 impl HotKeys {
+    pub(crate) fn new(periods: Arc<Mutex<Periods>>) -> Self {
+        Self { periods, ..Self::default() }
+    }
+
     /// Counts a command; true if it is to be [sampled](HotKeys::sample).
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
@@ -88,23 +96,23 @@ impl HotKeys {
 
     /// Takes a sample: a command with this first key, or without one.
     pub(crate) fn sample(&self, db: u8, key: Option<&[u8]>, now: Mono) {
-        let periods = &mut *self.periods.borrow_mut();
+        let periods = &mut *self.periods.lock();
         periods.advance(now);
         if let Some(key) = key {
-            periods.count(db, key.get(..KEY_BYTES_MAX).unwrap_or(key), periods.weight.max(1));
+            periods.count(db, key.get(..KEY_BYTES_MAX).unwrap_or(key), self.weight.get().max(1));
         }
         periods.samples += 1;
         // With a fixed distance, a client that repeats a few commands would always show the same.
         periods.random = periods.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let mean =
             (1 + periods.samples.saturating_pow(2) / EXACT_SAMPLES.pow(2)).min(MEAN_DISTANCE_MAX);
-        periods.weight = 1 + (periods.random >> 33) % (2 * mean - 1);
-        self.skipped.set(periods.weight - 1);
+        self.weight.set(1 + (periods.random >> 33) % (2 * mean - 1));
+        self.skipped.set(self.weight.get() - 1);
     }
 
     /// Database, key and about how many commands have named it, the hottest first.
     pub(crate) fn hottest(&self, now: Mono) -> Vec<(u8, Vec<u8>, u64)> {
-        let periods = &mut *self.periods.borrow_mut();
+        let periods = &mut *self.periods.lock();
         periods.advance(now);
         let mut sums = BTreeMap::<_, u64>::new();
         for Counter { db, key, count, inherited } in periods.previous.iter().chain(&periods.current)

@@ -1,13 +1,14 @@
 //! Tracks the connections in MONITOR mode, and formats the lines that they receive.
 
-use std::cell::RefCell;
 use std::io::Write as _;
-use std::rc::{Rc, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use quorate_api::{Args, Spec};
 
 use super::sight::Sight;
 use super::{REDACTED, secrets_from};
+use crate::atomic::Atomic;
 use crate::registry::Profile;
 
 /// Every command is copied for each.
@@ -20,9 +21,9 @@ const LINE_BYTES_MAX: usize = 4096;
 /// The lines that wait for one monitor. It gets no more when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Feed {
-    profile: Rc<Profile>,
+    profile: Arc<Profile>,
     pub(crate) sight: Sight,
-    pub(crate) lines: RefCell<Vec<u8>>,
+    pub(crate) lines: Mutex<Vec<u8>>,
 }
 
 impl Drop for Feed {
@@ -32,23 +33,28 @@ impl Drop for Feed {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Monitors(RefCell<Vec<Weak<Feed>>>);
+pub(crate) struct Monitors {
+    feeds: Mutex<Vec<Weak<Feed>>>,
+    /// Saves commands from taking the lock while there is no monitor.
+    has_feeds: Atomic<bool>,
+}
 
 impl Monitors {
     #[inline]
     pub(crate) fn may_be_any(&self) -> bool {
-        !self.0.borrow().is_empty()
+        self.has_feeds.get()
     }
 
     /// `None` if there are too many.
-    pub(crate) fn add(&self, profile: &Rc<Profile>, sight: Sight) -> Option<Rc<Feed>> {
-        let mut feeds = self.0.borrow_mut();
+    pub(crate) fn add(&self, profile: &Arc<Profile>, sight: Sight) -> Option<Arc<Feed>> {
+        let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
         (feeds.len() < MONITORS_MAX).then(|| {
             let feed =
-                Rc::new(Feed { profile: Rc::clone(profile), sight, lines: RefCell::default() });
+                Arc::new(Feed { profile: Arc::clone(profile), sight, lines: Mutex::default() });
             profile.is_monitor.set(true);
-            feeds.push(Rc::downgrade(&feed));
+            feeds.push(Arc::downgrade(&feed));
+            self.has_feeds.set(true);
             feed
         })
     }
@@ -56,9 +62,10 @@ impl Monitors {
     /// Shows a command to all. Returns how many were closed, because they read too slowly.
     pub(crate) fn show(&self, wall_us: u64, client: &Profile, spec: &Spec, args: Args<'_>) -> u64 {
         let mut closed = 0;
-        self.0.borrow_mut().retain(|feed| {
+        let mut feeds = self.feeds.lock();
+        feeds.retain(|feed| {
             let Some(feed) = feed.upgrade() else { return false };
-            let mut lines = feed.lines.borrow_mut();
+            let mut lines = feed.lines.lock();
             if lines.len() > UNREAD_BYTES_MAX {
                 tracing::warn!(addr = %feed.profile.addr, "closed: the monitor reads too slowly");
                 feed.profile.kill();
@@ -69,6 +76,7 @@ impl Monitors {
             feed.profile.wake();
             true
         });
+        self.has_feeds.set(!feeds.is_empty());
         closed
     }
 }

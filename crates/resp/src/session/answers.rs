@@ -187,7 +187,7 @@ impl Session {
             .as_ref()
             .is_ok_and(|reply| has_many_items(reply) || encode::bytes(reply) >= PIECE_BYTES)
         {
-            self.server.api.free(Box::new(answer));
+            self.server.free(Box::new(answer));
         }
     }
 
@@ -256,7 +256,7 @@ impl Session {
         };
         if bytes > UNREAD_BYTES_FREE || (bytes > 0 && self.replies.is_refusing()) {
             if let Some(refusal) = self.no_memory(bytes, due) {
-                self.server.api.free(Box::new(answer));
+                self.server.free(Box::new(answer));
                 self.count(of, &refusal);
                 return self.replies.put(&refusal);
             }

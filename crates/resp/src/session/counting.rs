@@ -77,7 +77,7 @@ impl Session {
             return;
         }
         let now = self.server.env.clock.now();
-        self.profile.active.set(now);
+        self.profile.active.set(Some(now));
         if executed > 0 {
             self.server.counters.count_commands(now, executed as u64);
         }

@@ -31,6 +31,9 @@ impl Session {
     /// Executes a command.
     pub(crate) fn execute(&mut self, args: Args<'_>) -> Flow {
         let found = lookup(args.at(0));
+        if self.server.is_sharded.get() && self.moves_before(found) {
+            return Flow::Later;
+        }
         if let Some(pause) = self.server.pause.get()
             && self.is_paused(pause, found, args)
         {
@@ -48,7 +51,7 @@ impl Session {
             && self.tracking.is_none()
             && self.replying == Replying::On
             && !self.only_listens()
-            && !self.server.unread.is_crowded()
+            && !self.server.shared.unread.is_crowded()
             && !self.server.is_loading()
             // Order matters: the end of loading changes the version of the users.
             && self.access.is_free(self.server.users_version.get())
@@ -191,7 +194,7 @@ impl Session {
             Id::Cluster if self.asks_for_keys(args) => self.ask_for_keys(of, args),
             Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),
             Id::Function if is(args.at(1), "STATS") => {
-                let running = self.server.api.running_function();
+                let running = self.server.api().running_function();
                 let stats = translated::function::stats(running, self.access.reads_all_keys());
                 self.submit_translation(spec, of, args, stats);
             }
@@ -201,6 +204,9 @@ impl Session {
                 if !self.replies.all_answered() && self.has_shards() =>
             {
                 return Flow::Later;
+            }
+            Id::Client if is(args.at(1), "KILL") && !self.server.fronts.borrow().is_empty() => {
+                self.kill_and_wait(of, args);
             }
             Id::Acl => self.acl(of, args),
             Id::Config if config::sets_shared(args) => self.set_shared(of, args),
@@ -249,7 +255,7 @@ impl Session {
     /// its answer can't be withheld later.
     pub(crate) fn is_crowded_for(&self, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.flags.has(Flags::WRITE)
-            && self.server.unread.is_crowded()
+            && self.server.shared.unread.is_crowded()
             && returns_values(spec, args)
     }
 
@@ -303,12 +309,12 @@ impl Session {
     }
 
     pub(crate) fn has_shards(&self) -> bool {
-        !self.server.api.status().shards.is_empty()
+        self.server.is_sharded.get() || !self.server.api().status().shards.is_empty()
     }
 
     /// The format that the cluster writes.
     pub(crate) fn format(&self) -> u64 {
-        self.server.api.status().format
+        self.server.api().status().format
     }
 
     /// Answers an unknown command.
@@ -350,7 +356,7 @@ impl Session {
     /// Refuses a command of a client that has left too much unread.
     fn refuse_unread(&mut self, found: Option<&'static Spec>) -> Flow {
         self.server.close_stalled();
-        if self.server.unread.is_full() {
+        if self.server.shared.unread.is_full() {
             self.end_with(&Err(overloaded()));
             return Flow::Done;
         }

@@ -34,8 +34,8 @@ impl Session {
     /// A command was taken: it is executed, or queued in a transaction.
     #[inline]
     pub(super) fn note_command(&self, spec: &'static Spec, args: Args<'_>) {
-        let diagnostics = &self.server.diagnostics;
-        if diagnostics.hot_keys.is_due() {
+        let diagnostics = &self.server.shared.diagnostics;
+        if self.server.hot_keys.is_due() {
             self.sample_key(spec, args);
         }
         if diagnostics.monitors.may_be_any() {
@@ -49,7 +49,7 @@ impl Session {
         let is_data =
             spec.flags.has(Flags::READ.with(Flags::WRITE)) && spec.id != CommandId::Memory;
         let key = spec.key_positions(args).next().filter(|_| is_data).map(|at| args.at(at));
-        self.server.diagnostics.hot_keys.sample(self.db, key, self.server.env.clock.now());
+        self.server.hot_keys.sample(self.db, key, self.server.env.clock.now());
     }
 
     /// As in Redis, monitors don't see the commands of administrators.
@@ -58,7 +58,8 @@ impl Session {
         let row = subcommands::find(spec.id, args.at(1));
         if !row.map_or(spec.flags, |row| row.flags).has(Flags::ADMIN) {
             let (server, wall_us) = (&self.server, self.server.env.clock.wall_us());
-            let closed = server.diagnostics.monitors.show(wall_us, &self.profile, spec, args);
+            let closed =
+                server.shared.diagnostics.monitors.show(wall_us, &self.profile, spec, args);
             stats::add(&server.counters.cut, closed);
         }
     }
@@ -84,7 +85,7 @@ impl Session {
 
     #[inline]
     pub(super) fn note_unanswered(&mut self, spec: &'static Spec, args: Args<'_>, answers: u64) {
-        let takes_all = self.server.diagnostics.threshold.get().is_zero();
+        let takes_all = self.server.shared.diagnostics.records_all();
         self.unanswered.note(spec, args, answers, takes_all);
     }
 
@@ -99,7 +100,7 @@ impl Session {
         if count > 0 {
             let took =
                 self.unanswered.since.replace(now).map_or(Duration::ZERO, |it| now.since(it));
-            if took >= self.server.diagnostics.threshold.get() {
+            if took >= self.server.shared.diagnostics.threshold() {
                 self.note_slow(count, took);
             }
             self.unanswered.forget(count);
@@ -108,19 +109,18 @@ impl Session {
 
     #[cold]
     fn note_slow(&self, count: usize, took: Duration) {
-        let diagnostics = &self.server.diagnostics;
-        let (at_s, threshold) =
-            (self.server.env.clock.wall_ms() / 1000, diagnostics.threshold.get());
-        let mut slow_log = diagnostics.slow_log.borrow_mut();
+        let diagnostics = &self.server.shared.diagnostics;
+        let (at_s, threshold) = (self.server.env.clock.wall_ms() / 1000, diagnostics.threshold());
+        let mut slow_log = diagnostics.slow_log.lock();
         let execution_time =
             |answer| self.node.execution_time(self.replies.taken.saturating_sub(answer));
         for slow in self.unanswered.slow(count, (took, threshold), execution_time) {
             let Slow { spec, words, took, executed } = slow;
             let is_fast = spec.flags.has(Flags::FAST) && spec.id != CommandId::Exec;
             let event = if is_fast { "fast-command" } else { "command" };
-            diagnostics.spikes.borrow_mut().note(event, at_s, took);
+            diagnostics.spikes.lock().note(event, at_s, took);
             if slow_log.threshold.is_some_and(|threshold| took >= threshold) {
-                let name = self.profile.name.borrow().chars().take(NAME_CHARS_MAX).collect();
+                let name = self.profile.name.read().chars().take(NAME_CHARS_MAX).collect();
                 slow_log.add(Entry {
                     at_s,
                     took,

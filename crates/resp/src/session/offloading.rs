@@ -101,17 +101,21 @@ impl Session {
             _ => (Finish::Plain, Vec::new()),
         };
         // An answer can't wait for a permit: no limit would count it meanwhile.
-        self.server.worker.run(&*self.server.env.tasks, self.server.worker.permit(), move || {
-            let mut budget = LcsBudget::default();
-            if let Reply::Array(replies) = &mut reply {
-                for (reply, finish) in replies.iter_mut().zip(each) {
-                    *reply = finish.reply(std::mem::replace(reply, Reply::Nil), &mut budget);
+        self.server.shared.worker.run(
+            &*self.server.env.tasks,
+            self.server.shared.worker.permit(),
+            move || {
+                let mut budget = LcsBudget::default();
+                if let Reply::Array(replies) = &mut reply {
+                    for (reply, finish) in replies.iter_mut().zip(each) {
+                        *reply = finish.reply(std::mem::replace(reply, Reply::Nil), &mut budget);
+                    }
                 }
-            }
-            let reply = whole.reply(reply, &mut budget);
-            let bytes = encode::bytes(&reply);
-            (Ok(reply), bytes)
-        })
+                let reply = whole.reply(reply, &mut budget);
+                let bytes = encode::bytes(&reply);
+                (Ok(reply), bytes)
+            },
+        )
     }
 
     /// Counts `bytes` for this turn; false if the worker must translate them.
@@ -123,9 +127,9 @@ impl Session {
 
     /// The right to give the worker a job. Without it, the connection waits for that.
     fn take_permit(&mut self) -> Option<Permit> {
-        let permit = self.permit.take().or_else(|| self.server.worker.permit());
+        let permit = self.permit.take().or_else(|| self.server.shared.worker.permit());
         if permit.is_none() {
-            self.blocked = Blocked::Worker(self.server.worker.queue());
+            self.blocked = Blocked::Worker(self.server.shared.worker.queue());
         }
         permit
     }
@@ -139,7 +143,7 @@ impl Session {
     ) -> Flow {
         let permit @ Some(_) = self.take_permit() else { return Flow::Later };
         let (args, format) = (OwnedArgs::from(args), self.format());
-        let job = self.server.worker.run(&*self.server.env.tasks, permit, move || {
+        let job = self.server.shared.worker.run(&*self.server.env.tasks, permit, move || {
             let translation = translated::translate(spec, args.as_args(), || format);
             (args, translation)
         });
@@ -154,7 +158,7 @@ impl Session {
         }
         let permit @ Some(_) = self.take_permit() else { return true };
         let (mut multi, format) = (self.multi.take().unwrap_or_default(), self.format());
-        let job = self.server.worker.run(&*self.server.env.tasks, permit, move || {
+        let job = self.server.shared.worker.run(&*self.server.env.tasks, permit, move || {
             multi.translate(|| format);
             multi
         });

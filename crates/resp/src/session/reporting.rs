@@ -22,7 +22,7 @@ impl Session {
     }
 
     /// Notes a failed login if the client's certificate has names, but logs nobody in.
-    pub(super) fn note_useless_certificate(&self) {
+    pub(crate) fn note_useless_certificate(&self) {
         let names = &self.certified_names;
         let Some(first) = names.first().filter(|_| !self.server.is_loading()) else { return };
         if let Err(why) = self.server.users().certified(names) {
@@ -49,7 +49,7 @@ impl Session {
         if let Some((reason, object)) = row {
             let denial = self.denial(reason, self.context(), object, &self.access.name());
             let is_versioned = spec.family == command::Family::Versioned;
-            self.server.denials.note(Denial { is_versioned, ..denial });
+            self.server.shared.denials.note(Denial { is_versioned, ..denial });
         }
         self.server.audit.note(Outcome::Failed, || record.by(self.profile.actor()));
     }
@@ -97,7 +97,7 @@ impl Session {
     }
 
     fn note_denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) {
-        self.server.denials.note(self.denial(reason, context, object, user));
+        self.server.shared.denials.note(self.denial(reason, context, object, user));
     }
 
     fn denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) -> Denial {

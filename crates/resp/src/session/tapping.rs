@@ -53,9 +53,9 @@ impl Session {
         report(Origin {
             id: self.profile.id,
             addr: &self.profile.addr,
-            name: &self.profile.name.borrow(),
-            user: &self.profile.user.borrow(),
-            library: &self.profile.library.borrow(),
+            name: &self.profile.name.read(),
+            user: &self.profile.user.read(),
+            library: &self.profile.library.read(),
             is_pipelined: self.node.outstanding() > 0,
         })
     }

@@ -3,14 +3,13 @@
 //! first message then either opens a *link*, which forwards client commands, or contains a
 //! [`ShardRequest`]. The shard member accepts or refuses the connection.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -51,10 +50,10 @@ pub(crate) struct Connections {
     pub(crate) worker: Arc<Worker>,
     /// The total size of the large responses that local members have not yet sent to other nodes.
     unsent_bytes: Arc<AtomicUsize>,
-    /// For each shard, a log index that covers all responses that this node has received from
-    /// remote members. `WAIT` uses this index. It is 0 only if this node's clients cannot have used
-    /// the shard, either remotely or through a local member.
-    answered: RefCell<BTreeMap<ShardId, Rc<Cell<u64>>>>,
+    /// For each shard, a log index that covers all responses that this node's routers have
+    /// received. `WAIT` uses this index. It is 0 only if this node's clients cannot have used the
+    /// shard, either remotely or through a local member.
+    answered: RefCell<BTreeMap<ShardId, Arc<AtomicU64>>>,
     /// Set to true when this node begins to shut down. Each incoming connection that forwards
     /// client commands holds a receiver.
     leaving: watch::Sender<bool>,
@@ -70,23 +69,22 @@ pub(crate) struct Terms {
 }
 
 impl Connections {
-    /// Returns the shared cell that tracks the highest applied index that remote members of `shard`
-    /// have sent with their responses.
-    pub(crate) fn answered_up_to(&self, shard: ShardId) -> Rc<Cell<u64>> {
-        Rc::clone(self.answered.borrow_mut().entry(shard).or_default())
+    /// Returns the shared log index that covers all responses received from `shard`.
+    pub(crate) fn answered_up_to(&self, shard: ShardId) -> Arc<AtomicU64> {
+        Arc::clone(self.answered.borrow_mut().entry(shard).or_default())
     }
 
     /// Returns the shards that this node's clients may have used, each with a log index that covers
-    /// all responses received from the shard's remote members.
+    /// all responses received from the shard.
     pub(crate) fn used(&self) -> Vec<(ShardId, u64)> {
         let answered = self.answered.borrow();
-        let indexes = answered.iter().map(|(shard, index)| (*shard, index.get()));
+        let indexes = answered.iter().map(|(shard, index)| (*shard, index.load(Ordering::Relaxed)));
         indexes.filter(|(_, index)| *index > 0).collect()
     }
 
     /// Records that this node has a member of `shard`, so that `WAIT` includes the shard.
     pub(super) fn mark_used(&self, shard: ShardId) {
-        self.answered_up_to(shard).update(|index| index.max(1));
+        self.answered_up_to(shard).fetch_max(1, Ordering::Relaxed);
     }
 }
 

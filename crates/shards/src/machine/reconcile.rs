@@ -115,6 +115,7 @@ impl Reconciler {
         }
         self.detect_overdue_copies();
         machine.sample_kept_size(&overview);
+        machine.track_client_nodes(&overview);
         let rows = machine.rows(&overview);
         self.report(&overview, &rows);
         overview.table = machine.root().table();
@@ -218,8 +219,8 @@ impl Reconciler {
         }
     }
 
-    /// Transfers the leadership of one shard if this node leads too many shards, or is outside the
-    /// preferred leader zone.
+    /// Transfers the leadership of one shard if another node receives the shard's writes, or if
+    /// this node leads too many shards or is outside the preferred leader zone.
     fn balance_leaders(&mut self, overview: &ClusterOverview, rows: &Rows) {
         let inner = &self.machine.0;
         let root = &overview.root;
@@ -254,9 +255,9 @@ impl Reconciler {
         let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
         let is_in_zone =
             |name: &str| overview.machine(name).is_some_and(|node| Some(&node.zone) == zone);
-        let Some((shard, to)) = leader_balance::next_transfer(&root.id, &shards, is_in_zone) else {
-            return;
-        };
+        let to_clients = self.machine.take_transfer_to_clients(root, &shards);
+        let for_balance = || leader_balance::next_transfer(&root.id, &shards, is_in_zone);
+        let Some((shard, to)) = to_clients.or_else(for_balance) else { return };
         let Some(member) = self.machine.member(shard) else { return };
         let work = reconfigure::transfer_leadership(member, to.to_owned());
         // This node learns the leaders of remote shards only from periodic status reports. Add

@@ -74,6 +74,7 @@ impl Machine {
             is_whole: !map.namespaces().is_spread(namespace),
             is_moving: own.is_some() && (is_incoming || wanted == Some(Wanted::Nothing)),
             recent_commands: own.as_ref().map(recent).unwrap_or_default(),
+            client_node: self.client_node(&overview.root, shard).map(str::to_owned),
             member: own,
             known: self.best_known_status(overview, shard),
             wanted: wanted.unwrap_or_default(),
@@ -128,7 +129,9 @@ impl Machine {
             let shard = member.shard();
             let report = member.report();
             let status = Arc::clone(&report.status);
-            let successors = report.successors.clone();
+            // The client node offers no successors, so that no node plans to move this leadership.
+            let has_clients = self.client_node(&overview.root, shard) == Some(status.id.as_str());
+            let successors = if has_clients { Vec::new() } else { report.successors.clone() };
             let lacks_copy = self.0.overdue_copies.borrow().contains(&shard);
             let confirmed = match self.0.confirmed.borrow().get(&shard) {
                 Some((index, voters))

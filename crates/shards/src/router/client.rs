@@ -23,6 +23,7 @@ use super::saved_request::SavedRequest;
 use super::submission::{Kind, Parts, Submission};
 use super::tracker::Tracking;
 use super::upstream_sessions::{PartId, UpstreamSession, UpstreamSessions};
+use super::write_rounds::Epoch;
 
 /// The capacity to which a client's oversized request queue shrinks when it becomes empty.
 const IDLE_QUEUE_CAPACITY: usize = 64;
@@ -41,6 +42,8 @@ pub(super) struct Client {
     pub(super) tracking: Option<Box<Tracking>>,
     /// The keys that the client's next request reads, to be tracked for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
+    /// Set while the rounds of writes count this client, until its next response arrives.
+    round: Option<Epoch>,
     waker: Option<Waker>,
 }
 
@@ -55,6 +58,7 @@ impl Client {
             held_bytes: 0,
             tracking: None,
             tracked: None,
+            round: None,
             waker: None,
         }
     }
@@ -124,6 +128,7 @@ impl Client {
             return self.queue.push_back(submission);
         }
         let sequence = self.first_sequence + self.queue.len() as u64;
+        let is_plain_write = submission.kind == Kind::Write && submission.blocked().is_none();
         let mut is_misrouted = false;
         if let Parts::One(Part { shard, target: PartScope::One(_), .. }) = &mut submission.parts {
             let other = misroute(routes, *shard);
@@ -136,6 +141,12 @@ impl Client {
             if routes.layout.split.is_some() && !is_misrouted && !routes.may_follow(part, upstream)
             {
                 self.mode.enforce_order();
+            }
+            if is_plain_write && part.shard != ShardId::ROOT {
+                routes.rounds.on_write();
+                if self.queue.is_empty() && self.round.is_none() {
+                    self.round = Some(routes.rounds.join());
+                }
             }
             self.sessions.send(routes, upstream, &mut submission, (sequence, index));
             // The root group's session does not have the front-end task's waker yet, so make the
@@ -168,6 +179,9 @@ impl Client {
         if let Some(upstream) = routes.upstream(upstream) {
             upstream.unanswered -= 1;
         }
+        if let Some(round) = self.round.take() {
+            routes.rounds.leave(round);
+        }
         let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
         let Some(submission) = self.queue.get_mut(position) else { return };
         let is_rejected = match &response.answer {
@@ -179,7 +193,7 @@ impl Client {
         let Some(part) = parts.all_mut().get_mut(index) else { return };
         if !attached_scripts.is_empty() {
             self.sessions.record_loaded_scripts(
-                &mut routes.scripts,
+                &routes.node_wide.scripts,
                 part,
                 std::mem::take(attached_scripts),
                 &response.answer,

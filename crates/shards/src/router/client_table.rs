@@ -130,7 +130,7 @@ impl ClientTable {
             });
             if must_drain == Some(true) { self.draining.push(id) } else { self.close(id) }
         }
-        self.routes.flush();
+        self.routes.flush(cx);
         self.routes.flush_waker = Some(cx.waker().clone());
         if !self.recheck_queue.is_empty() {
             self.routes.schedule_flush();
@@ -140,6 +140,7 @@ impl ClientTable {
     /// Schedules a recheck for every client with held requests, which sends those requests or times
     /// them out.
     pub(super) fn recheck_held_requests(&mut self) {
+        self.routes.release_usage();
         if self.routes.held_bytes > 0 {
             self.with_all(|client, _| client.mode.schedule_recheck());
         }
@@ -244,6 +245,8 @@ impl ClientTable {
         }
         events.shrink_to(EVENTS_CAPACITY);
         self.events = events;
+        self.routes.rounds.report_responses(&*self.routes.env.clock);
+        self.routes.release_usage();
         if (is_member_closed || has_retired) && self.routes.upstream_for(shard) == Some(id) {
             self.retire_upstream(shard);
         }
@@ -284,7 +287,11 @@ impl ClientTable {
             Some(id),
             "an upstream must be retired before it is removed"
         );
-        let batches = std::mem::take(&mut upstream.exchange.lock().batches);
+        let batches = {
+            let state = &mut *upstream.exchange.lock();
+            state.batches.append(&mut state.gathered);
+            std::mem::take(&mut state.batches)
+        };
         upstream.exchange.close();
         let mut unsent = BTreeMap::<u64, usize>::new();
         for (session, request) in

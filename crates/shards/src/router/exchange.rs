@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::scope::FullScope;
+use quorate_api::shards::ShardId;
 use quorate_api::{
     Answer, Args, Consistency, Error, OwnedArgs, OwnedCall, Span, Spec, Transaction,
 };
@@ -149,11 +150,18 @@ pub(super) struct Exchange {
     /// The size of the large responses and invalidations that clients have not read yet. The
     /// exchanges of all shards share this counter.
     pub(super) unread_bytes: Arc<AtomicUsize>,
+    /// Set if the member is local: a log index that covers all responses that any router of this
+    /// node has received from the shard.
+    pub(super) answered_up_to: OnceLock<Arc<AtomicU64>>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) batches: VecDeque<Batch>,
+    /// Later batches, which the member must not take until their round of writes is complete.
+    pub(super) gathered: VecDeque<Batch>,
+    /// Other relays on the member's thread that have batches of the same round.
+    pub(super) other_relays: Vec<Waker>,
     /// Empty batches that the relay has returned, so that the router can reuse their buffers.
     pub(super) spare: Vec<Batch>,
     pub(super) events: Vec<(SessionId, Event)>,
@@ -180,11 +188,20 @@ impl Exchange {
             queued_bytes: AtomicUsize::new(0),
             unanswered_bytes: AtomicUsize::new(0),
             unread_bytes,
+            answered_up_to: OnceLock::new(),
         }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if the member has certainly applied everything that this node's clients have
+    /// seen of the shard.
+    #[cold]
+    pub(super) fn has_caught_up(&self) -> bool {
+        let applied = self.lock().report.applied;
+        self.answered_up_to.get().is_some_and(|index| applied >= index.load(Ordering::Relaxed))
     }
 
     /// Fails if a read response of size `bytes` would exceed the node's memory limit for unread
@@ -213,6 +230,7 @@ impl Exchange {
     pub(super) fn end(&self) {
         self.update_and_wake(|state| {
             state.is_member_closed = true;
+            state.other_relays.drain(..).for_each(Waker::wake);
             state.router_waker.take()
         });
     }
@@ -231,6 +249,45 @@ impl Exchange {
 impl Drop for Exchange {
     fn drop(&mut self) {
         self.update_and_wake(|state| state.relay_waker.take());
+    }
+}
+
+/// The exchanges that have [gathered](State::gathered) batches.
+#[derive(Default)]
+pub(super) struct Gathered {
+    /// Each exchange, with its shard if the member is local.
+    pub(super) exchanges: Vec<(Option<ShardId>, Arc<Exchange>)>,
+}
+
+impl Gathered {
+    /// Hands the gathered batches to the members. Of a local member's relays, only one is woken
+    /// from here. That relay wakes the others, so that the member writes all batches as one entry.
+    pub(super) fn release(mut self) {
+        self.exchanges.sort_by_key(|(shard, _)| *shard);
+        for of_member in self.exchanges.chunk_by(|one, two| one.0.is_some() && one.0 == two.0) {
+            let Some(((_, last), others)) = of_member.split_last() else { continue };
+            let mut wakers = Vec::new();
+            for (_, exchange) in others {
+                wakers.extend(exchange.lock().release_gathered());
+            }
+            last.update_and_wake(|state| {
+                if !state.is_member_closed {
+                    state.other_relays.append(&mut wakers);
+                }
+                state.release_gathered()
+            });
+            wakers.into_iter().for_each(Waker::wake);
+        }
+    }
+}
+
+impl State {
+    /// Makes the gathered batches available to the member, and returns the waker of its relay.
+    pub(super) fn release_gathered(&mut self) -> Option<Waker> {
+        if !self.gathered.is_empty() {
+            self.batches.append(&mut self.gathered);
+        }
+        self.relay_waker.take()
     }
 }
 

@@ -19,21 +19,27 @@ pub(super) struct Report {
     pub(super) running: Option<Running>,
     /// The root group revision up to which the shard has copied all users, functions and settings.
     pub(super) copied_revision: u64,
+    /// The applied index of a local member.
+    pub(super) applied: u64,
+}
+
+/// The settings and services of the root group's member that routers on all threads use.
+pub(super) trait RootServices {
+    fn request_timeout(&self) -> Duration;
+    fn consistency(&self) -> Consistency;
+    fn caches(&self) -> Arc<PrefixSet>;
+    fn free(&self, garbage: Box<dyn Send>);
 }
 
 /// A local member of a Raft group. [`Node`] implements this trait, and tests use a fake.
-pub(super) trait Group {
+pub(super) trait Group: RootServices {
     fn open_scoped(&self) -> Box<dyn ScopedSession>;
     fn report(&self) -> Report;
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
     fn was_removed(&self) -> bool;
-    fn request_timeout(&self) -> Duration;
-    fn consistency(&self) -> Consistency;
     fn shared_revision(&self) -> u64;
-    fn caches(&self) -> Arc<PrefixSet>;
     fn limit_tracking(&self, keys_max: usize);
-    fn free(&self, garbage: Box<dyn Send>);
 }
 
 impl Group for Node {
@@ -44,7 +50,12 @@ impl Group for Node {
     fn report(&self) -> Report {
         let tracking = self.tracking();
         let running = self.running_function();
-        Report { tracking, running, copied_revision: self.copied_revision() }
+        Report {
+            tracking,
+            running,
+            copied_revision: self.copied_revision(),
+            applied: self.applied_index(),
+        }
     }
 
     fn has_leader(&self) -> bool {
@@ -60,6 +71,16 @@ impl Group for Node {
         Self::was_removed(self)
     }
 
+    fn shared_revision(&self) -> u64 {
+        Self::shared_revision(self)
+    }
+
+    fn limit_tracking(&self, keys_max: usize) {
+        Api::limit_tracking(self, keys_max);
+    }
+}
+
+impl RootServices for Node {
     fn request_timeout(&self) -> Duration {
         Self::patience(self)
     }
@@ -68,16 +89,8 @@ impl Group for Node {
         Self::consistency(self)
     }
 
-    fn shared_revision(&self) -> u64 {
-        Self::shared_revision(self)
-    }
-
     fn caches(&self) -> Arc<PrefixSet> {
         Self::caches(self)
-    }
-
-    fn limit_tracking(&self, keys_max: usize) {
-        Api::limit_tracking(self, keys_max);
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

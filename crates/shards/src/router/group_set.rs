@@ -8,6 +8,8 @@ use quorate_api::shards::ShardId;
 pub(super) struct GroupSet([u64; SHARDS_MAX / 64 + 1]);
 
 impl GroupSet {
+    pub(super) const ALL: Self = Self([u64::MAX; SHARDS_MAX / 64 + 1]);
+
     #[inline]
     pub(super) fn contains(self, shard: ShardId) -> bool {
         self.0.get(usize::from(shard.0 / 64)).is_some_and(|word| word >> (shard.0 % 64) & 1 == 1)

@@ -20,6 +20,7 @@ use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
+use quorate_node::Node;
 use quorate_node::shards::Share;
 use tokio::sync::watch;
 
@@ -56,6 +57,16 @@ pub(super) fn start(member: &Member, exchange: Arc<Exchange>) {
             drop(guard);
         })
     });
+}
+
+/// Spawns a relay task for `node`, which runs on the calling thread.
+pub(super) fn start_here(env: &Env, node: Node, exchange: Arc<Exchange>) {
+    let guard = CloseGuard(Arc::clone(&exchange));
+    let running = Relay::new(env.clone(), Box::new(node), exchange).run();
+    env.tasks.spawn(Box::pin(async move {
+        running.await;
+        drop(guard);
+    }));
 }
 
 /// Closes the member's side of an exchange when dropped, so that the router is notified even if the
@@ -242,6 +253,7 @@ impl Relay {
         // Disable backpressure while the member retires. The router disconnects only after it has
         // all responses, and a slow client must not delay that.
         let unread_max = if is_retiring { usize::MAX } else { OUTPUT_BYTES_PAUSE };
+        let mut seen_index = 0;
         for index in self.ready_clients.drain(..) {
             if let Some(Some(client)) = self.clients.get_mut(index) {
                 client.collect_responses(
@@ -251,9 +263,13 @@ impl Relay {
                     &mut self.events,
                 );
                 client.collect_notifications(self.has_leader, &mut self.events);
+                seen_index = seen_index.max(client.session.seen_index());
             }
         }
         if !self.events.is_empty() {
+            if let Some(index) = self.exchange.answered_up_to.get() {
+                index.fetch_max(seen_index, Ordering::Relaxed);
+            }
             self.publish_unanswered_bytes();
             self.exchange.update_and_wake(|state| {
                 if state.events.is_empty() {
@@ -292,6 +308,9 @@ impl Relay {
             && state.spare.len() < SPARE_BATCHES_MAX
         {
             state.spare.push(batch);
+        }
+        while let Some(relay) = state.other_relays.pop() {
+            relay.wake();
         }
         let next = if wants_more { state.batches.pop_front() } else { None };
         if next.is_none() {

@@ -44,12 +44,34 @@ pub(super) async fn connect(
     unread_bytes: Arc<AtomicUsize>,
 ) -> Result<Arc<Exchange>, Error> {
     let connection = machine.connect(shard, None).await?;
-    let connections = machine.connections();
-    let exchange = Arc::new(Exchange::new(unread_bytes));
-    let pump = Pump::new(env, connection, Arc::clone(&connections.worker));
-    env.tasks
-        .spawn(Box::pin(RouterEnd::new(pump, &exchange, connections.answered_up_to(shard)).run()));
-    Ok(exchange)
+    Ok(link_starter(machine, shard, unread_bytes)(env, connection))
+}
+
+/// Connects like [`connect`], but returns a function that starts the link on a front thread.
+pub(super) async fn connect_for_front(
+    machine: &Machine,
+    shard: ShardId,
+    unread_bytes: Arc<AtomicUsize>,
+) -> Result<impl FnOnce(&Env) -> Arc<Exchange> + Send + use<>, Error> {
+    let attach = machine.connect(shard, None).await?.detach();
+    let start = link_starter(machine, shard, unread_bytes);
+    Ok(move |env: &Env| start(env, attach()))
+}
+
+/// Returns a function that spawns the router's end of a link to `shard` on the calling thread.
+fn link_starter(
+    machine: &Machine,
+    shard: ShardId,
+    unread_bytes: Arc<AtomicUsize>,
+) -> impl FnOnce(&Env, Connection) -> Arc<Exchange> + Send + use<> {
+    let worker = Arc::clone(&machine.connections().worker);
+    let answered_up_to = machine.connections().answered_up_to(shard);
+    move |env, connection| {
+        let exchange = Arc::new(Exchange::new(unread_bytes));
+        let pump = Pump::new(env, connection, worker);
+        env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, answered_up_to).run()));
+        exchange
+    }
 }
 
 /// Serves the requests of another node's router on the thread of the shard member `node`. When the

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Waker;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use quorate_api::scope::FullScope;
@@ -13,16 +13,18 @@ use quorate_api::{Call, Consistency, Error, OwnedCall, Span};
 use quorate_env::{Env, Mono};
 use tokio::sync::watch;
 
+use super::budget::{REPORT_BYTES, Usage};
 use super::client_table::{BATCH_BYTES, QUEUED_BYTES_SHARED};
 use super::exchange::{
-    Batch, BoxedRequest, Exchange, Request, SessionId, weight_of, weight_of_transaction,
+    Batch, BoxedRequest, Exchange, Gathered, Request, SessionId, weight_of, weight_of_transaction,
 };
-use super::group::{Group, Report};
+use super::group::{Report, RootServices};
 use super::layout::Layout;
 use super::part::{Part, PartScope, Side};
 use super::planted::swap_sets;
 use super::saved_request::{BufferPool, Command, append};
-use super::script_cache::ScriptCache;
+use super::shared::NodeWide;
+use super::write_rounds::WriteRounds;
 
 /// The memory usage of a queued request, excluding its arguments.
 const REQUEST_BYTES: usize = size_of::<(SessionId, Request)>();
@@ -38,7 +40,7 @@ pub(super) const ROOT_UPSTREAM: UpstreamId = usize::MAX;
 pub(super) struct Upstream {
     pub(super) shard: ShardId,
     pub(super) exchange: Arc<Exchange>,
-    /// The requests queued during the current event loop iteration, which have not been sent yet.
+    /// The queued requests that have not been sent yet.
     pub(super) batch: Batch,
     pub(super) is_local: bool,
     /// The number of requests on this upstream for which an open session awaits a response.
@@ -61,9 +63,25 @@ impl Upstream {
         self.exchange.queued_bytes.fetch_add(self.batch.weight, Ordering::Relaxed);
         self.exchange.update_and_wake(|state| {
             let spare = state.spare.pop().unwrap_or_default();
+            let waker = state.release_gathered();
             state.batches.push_back(std::mem::replace(&mut self.batch, spare));
-            state.relay_waker.take()
+            waker
         });
+    }
+
+    /// Stores the batch in the exchange, from where any router of the node can release the batch.
+    fn gather(&mut self, gathered: &mut Gathered) {
+        if self.batch.requests.is_empty() {
+            return;
+        }
+        self.exchange.queued_bytes.fetch_add(self.batch.weight, Ordering::Relaxed);
+        let state = &mut *self.exchange.lock();
+        if state.gathered.is_empty() {
+            let local_shard = self.is_local.then_some(self.shard);
+            gathered.exchanges.push((local_shard, Arc::clone(&self.exchange)));
+        }
+        let spare = state.spare.pop().unwrap_or_default();
+        state.gathered.push_back(std::mem::replace(&mut self.batch, spare));
     }
 
     /// Wakes the router task that receives this upstream's events, so that the task checks whether
@@ -93,16 +111,19 @@ pub(super) struct Route {
 
 pub(super) struct Routes {
     pub(super) env: Env,
-    pub(super) root: Rc<dyn Group>,
+    pub(super) root: Rc<dyn RootServices>,
     pub(super) layout: Rc<Layout>,
     /// Incremented whenever the shard layout or a shard's current upstream changes.
     pub(super) version: u64,
     pub(super) routes: Vec<Route>,
+    /// Leads to [`ROOT_UPSTREAM`] on the main thread, and to a relay on a front thread.
+    pub(super) root_route: Route,
     pub(super) upstreams: Vec<Option<Upstream>>,
-    /// The upstreams whose batches must be sent at the end of this event loop iteration.
+    /// The upstreams whose batches have not been sent yet.
     unflushed: Vec<UpstreamId>,
+    pub(super) rounds: WriteRounds,
     /// An upper bound on the size of the unanswered requests of all upstreams. The exact sum is
-    /// computed only when this bound reaches the memory limit.
+    /// computed only when this bound has grown by [`REPORT_BYTES`] or reaches the memory limit.
     queued_bytes_bound: usize,
     /// The estimated size of all requests that wait in the router to be sent or retried.
     pub(super) held_bytes: usize,
@@ -111,8 +132,10 @@ pub(super) struct Routes {
     /// This node's default read consistency. The router sends it explicitly, because a member on
     /// another node may have a different default.
     pub(super) consistency: Consistency,
-    tracked_keys_max: usize,
-    pub(super) scripts: ScriptCache,
+    /// `None` on a front thread, whose clients track no keys.
+    tracked_keys_max: Option<usize>,
+    pub(super) node_wide: NodeWide,
+    usage: Usage,
     pub(super) buffer_pool: BufferPool,
     /// Wakes the tasks that connect to shards, so that they retry without waiting for their
     /// backoff.
@@ -130,7 +153,7 @@ pub(super) fn shard_index(shard: ShardId) -> usize {
 }
 
 impl Routes {
-    pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Self {
+    pub(super) fn new(env: &Env, root: Rc<dyn RootServices>, node_wide: NodeWide) -> Self {
         Self {
             env: env.clone(),
             request_timeout: root.request_timeout(),
@@ -141,10 +164,13 @@ impl Routes {
             routes: Vec::new(),
             upstreams: Vec::new(),
             unflushed: Vec::new(),
+            rounds: WriteRounds::new(Arc::clone(&node_wide.rounds)),
             queued_bytes_bound: 0,
             held_bytes: 0,
-            tracked_keys_max: 0,
-            scripts: ScriptCache::default(),
+            tracked_keys_max: None,
+            usage: Usage::new(Arc::clone(&node_wide.queued)),
+            node_wide,
+            root_route: Route::default(),
             buffer_pool: BufferPool::default(),
             reconnect: watch::Sender::new(()),
             flush_waker: None,
@@ -157,7 +183,11 @@ impl Routes {
     }
 
     pub(super) fn route(&mut self, shard: ShardId) -> Option<&mut Route> {
-        self.routes.get_mut(shard_index(shard))
+        if shard == ShardId::ROOT {
+            Some(&mut self.root_route)
+        } else {
+            self.routes.get_mut(shard_index(shard))
+        }
     }
 
     #[inline]
@@ -170,7 +200,7 @@ impl Routes {
     #[inline]
     pub(super) fn upstream_for(&self, shard: ShardId) -> Option<UpstreamId> {
         if shard == ShardId::ROOT {
-            Some(ROOT_UPSTREAM)
+            self.root_route.upstream
         } else {
             self.routes.get(shard_index(shard))?.upstream
         }
@@ -201,21 +231,39 @@ impl Routes {
     /// `is_held` means that the request would wait in the router instead of being sent immediately.
     #[inline]
     pub(super) fn admit(&mut self, shard: ShardId, is_held: bool) -> Result<(), Error> {
-        let has_space =
-            |routes: &Self| routes.queued_bytes_bound + routes.held_bytes < QUEUED_BYTES_SHARED;
-        if has_space(self) {
+        let bytes = self.queued_bytes_bound + self.held_bytes;
+        if bytes < self.usage.reported + REPORT_BYTES
+            && bytes + self.usage.of_other_routers() < QUEUED_BYTES_SHARED
+        {
             return Ok(());
         }
+        self.admit_by_exact_usage(shard, is_held)
+    }
+
+    /// Computes the exact size of the unanswered requests, and reports it to the other routers.
+    fn report_usage(&mut self) {
+        self.queued_bytes_bound = self.upstreams.iter().flatten().map(Upstream::queued_bytes).sum();
+        self.usage.report(self.queued_bytes_bound + self.held_bytes);
+    }
+
+    /// Lets the other routers use the memory of requests that have been answered.
+    #[inline]
+    pub(super) fn release_usage(&mut self) {
+        if self.usage.reported > 0 {
+            self.report_usage();
+        }
+    }
+
+    #[inline(never)]
+    fn admit_by_exact_usage(&mut self, shard: ShardId, is_held: bool) -> Result<(), Error> {
+        self.report_usage();
+        let total = self.queued_bytes_bound + self.held_bytes + self.usage.of_other_routers();
+        let router_share = QUEUED_BYTES_SHARED / self.usage.routers();
         let shard_bytes = self.current(shard).map_or(0, Upstream::queued_bytes);
-        if !(is_held && self.held_bytes >= QUEUED_BYTES_SHARED) {
-            if shard_bytes.saturating_mul(self.routes.len()) < QUEUED_BYTES_SHARED {
-                return Ok(());
-            }
-            self.queued_bytes_bound =
-                self.upstreams.iter().flatten().map(Upstream::queued_bytes).sum();
-            if has_space(self) {
-                return Ok(());
-            }
+        let is_within_share = shard_bytes.saturating_mul(self.routes.len()) < router_share
+            && !(is_held && self.held_bytes >= router_share);
+        if total < QUEUED_BYTES_SHARED || is_within_share {
+            return Ok(());
         }
         let reason = format!(
             "too many commands wait for {}; retry later with fewer concurrent commands",
@@ -338,10 +386,12 @@ impl Routes {
             (self.queued_bytes_bound + REQUEST_BYTES + weight).min(usize::MAX / 2);
         if upstream.batch.weight >= BATCH_BYTES {
             upstream.flush();
+            self.rounds.on_full_batch();
         } else if is_first {
             self.unflushed.push(index);
-            self.schedule_flush();
         }
+        self.rounds.on_request();
+        self.schedule_flush();
     }
 
     #[inline]
@@ -351,26 +401,39 @@ impl Routes {
         }
     }
 
-    /// Sends all request batches that were filled during this event loop iteration.
-    pub(super) fn flush(&mut self) {
-        for index in self.unflushed.drain(..) {
-            if let Some(Some(upstream)) = self.upstreams.get_mut(index) {
-                upstream.flush();
+    /// Sends all request batches, unless they wait for more writes. Wakes `cx` if that times out.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        let Self { rounds, upstreams, unflushed, .. } = self;
+        let mut for_each_unflushed = |act: &mut dyn FnMut(&mut Upstream)| {
+            for index in unflushed.drain(..) {
+                if let Some(Some(upstream)) = upstreams.get_mut(index) {
+                    act(upstream);
+                }
             }
+        };
+        let completed = rounds.flush(self.routes.len(), &*self.env.clock, cx, |gathered| {
+            for_each_unflushed(&mut |upstream| upstream.gather(gathered));
+        });
+        let Some(mut gathered) = completed else { return };
+        if gathered.exchanges.is_empty() {
+            return for_each_unflushed(&mut Upstream::flush);
         }
+        for_each_unflushed(&mut |upstream| upstream.gather(&mut gathered));
+        gathered.release();
     }
 
     pub(super) fn limit_tracking(&mut self, keys_max: usize) {
-        self.tracked_keys_max = keys_max;
+        self.tracked_keys_max = Some(keys_max);
         self.distribute_tracking_limit();
     }
 
     /// Divides the node's limit on keys tracked for client-side caching equally among the local
     /// shard members.
     pub(super) fn distribute_tracking_limit(&mut self) {
+        let Some(keys_max) = self.tracked_keys_max else { return };
         let mut local = self.all_current();
         local.retain(|upstream| self.upstream(*upstream).is_some_and(|upstream| upstream.is_local));
-        let keys_per_member = self.tracked_keys_max.div_ceil(local.len().max(1));
+        let keys_per_member = keys_max.div_ceil(local.len().max(1));
         for upstream in local {
             self.queue_boxed(
                 upstream,

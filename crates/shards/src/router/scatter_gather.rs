@@ -14,7 +14,7 @@ use quorate_node::planted::{self, Planted};
 
 use super::divide::{self, CommandStarts};
 use super::exchange::Response;
-use super::group::Group;
+use super::group::RootServices;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::part::{Part, PartScope, State};
@@ -151,7 +151,7 @@ impl ScatterGather {
     /// Merges the responses of all parts into the response for the client. Every part must be
     /// complete.
     #[inline(never)]
-    pub(super) fn into_response(mut self, kind: Kind, root: &dyn Group) -> Response {
+    pub(super) fn into_response(mut self, kind: Kind, root: &dyn RootServices) -> Response {
         let mut execution_time = Duration::ZERO;
         let mut answers = Vec::with_capacity(self.parts.len());
         for part in &mut self.parts {

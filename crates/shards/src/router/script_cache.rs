@@ -1,10 +1,11 @@
-//! Caches the script bodies that clients have sent through this router with `EVAL`.
+//! Caches the script bodies that clients have sent through this node with `EVAL`.
 //!
 //! Each Raft group has its own script cache. However, a client that has sent a body once expects
 //! `EVALSHA` to work for any key, and inside `MULTI` the client cannot recover from `NOSCRIPT`. The
 //! router therefore rewrites the first `EVALSHA` for each group to an `EVAL` with the cached body.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use quorate_api::shards::ShardId;
@@ -24,6 +25,17 @@ struct Script {
     /// The script was used since it was last appended to the eviction queue, so the next eviction
     /// skips it.
     is_used: bool,
+}
+
+/// One cache for all routers of a node, because a connection can change routers between `EVAL` and
+/// `EVALSHA`.
+#[derive(Clone, Default)]
+pub(super) struct SharedScripts(Arc<Mutex<ScriptCache>>);
+
+impl SharedScripts {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ScriptCache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Default)]

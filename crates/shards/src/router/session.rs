@@ -21,7 +21,7 @@ use super::exchange::{Caller, Response, SessionId, Waiting};
 use super::part::Part;
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
-use super::script_cache::ScriptCache;
+use super::script_cache::{ScriptCache, SharedScripts};
 use super::shared::Shared;
 use super::shared_state;
 use super::submission::{Parts, Submission};
@@ -34,7 +34,7 @@ const EXECUTION_TIMES_MAX: usize = 64;
 pub(super) struct RoutedSession {
     shared: Rc<Shared>,
     /// The session on the root group, used directly while the cluster is unsharded. `None` once the
-    /// router has taken that session over.
+    /// router has taken that session over, and on a front thread.
     direct: Option<Box<dyn ScopedSession>>,
     /// A copy of the outstanding blocking command while the cluster is unsharded, so that the
     /// router can retry the command after the first split. Other commands need no copy, because
@@ -56,9 +56,9 @@ impl RoutedSession {
     pub(super) fn open(shared: &Rc<Shared>) -> Self {
         Self {
             shared: Rc::clone(shared),
-            direct: Some(shared.root.open_scoped()),
+            direct: shared.root.as_ref().map(|root| root.open_scoped()),
             blocking: None,
-            id: None,
+            id: shared.root.is_none().then(|| shared.table.borrow_mut().open()),
             caller: None,
             delayed_response: None,
             responses_read: 0,
@@ -147,7 +147,7 @@ impl RoutedSession {
                     client.reject(Submission::rejected(Err(error)));
                 }
                 (Ok(parts), _) => {
-                    update_script_cache(&mut routes.scripts, &saved.work);
+                    update_script_cache(&routes.node_wide.scripts, &saved.work);
                     client.submit(routes, Submission::new(saved, parts));
                 }
             }
@@ -208,11 +208,11 @@ fn is_successful_change(answer: &Answer) -> bool {
 }
 
 #[inline]
-fn update_script_cache(scripts: &mut ScriptCache, work: &Work) {
-    let mut update = |call: Call<'_>| match call.spec.id {
+fn update_script_cache(scripts: &SharedScripts, work: &Work) {
+    let update = |call: Call<'_>| match call.spec.id {
         // Inside a transaction, SCRIPT LOAD reaches only one shard.
-        Id::Eval | Id::ScriptLoad => scripts.remember(call.args.at(1)),
-        Id::ScriptFlush => *scripts = ScriptCache::default(),
+        Id::Eval | Id::ScriptLoad => scripts.lock().remember(call.args.at(1)),
+        Id::ScriptFlush => *scripts.lock() = ScriptCache::default(),
         _ => {}
     };
     match work {
@@ -317,6 +317,11 @@ impl Session for RoutedSession {
             Some(root) => root.may_be_served(),
             None => self.with(|client, _| client.may_be_served()),
         }
+    }
+
+    fn resume(&mut self) {
+        self.pass_to_router();
+        self.with(|client, _| client.sessions.assume_lag());
     }
 
     fn cut_short(&mut self) {

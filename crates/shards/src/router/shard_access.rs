@@ -66,6 +66,7 @@ impl ShardAccess for Host {
     }
 
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+        exchange.answered_up_to.get_or_init(|| self.machine.connections().answered_up_to(shard));
         match self.machine.member(shard) {
             Some(member) => relay::start(&member, exchange),
             None => exchange.end(),

@@ -4,8 +4,8 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,16 +15,19 @@ use quorate_api::versioned::first;
 use quorate_env::Env;
 use tokio::sync::watch;
 
+use super::budget::Total;
 use super::client_table::ClientTable;
 use super::exchange::Exchange;
-use super::group::Group;
+use super::group::{Group, RootServices};
 use super::layout::Layout;
-use super::routes::{Route, Routes};
+use super::routes::{ROOT_UPSTREAM, Route, Routes};
+use super::script_cache::SharedScripts;
 use super::shard_access::{Local, ShardAccess};
 use super::shared_state::SharedStateSync;
+use super::write_rounds::Rounds;
 
 /// How often the router checks held requests for timeouts.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum delay between attempts to connect to a shard. The delay is a quarter of the time for
 /// which the router has needed the connection, up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(4);
@@ -34,9 +37,19 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// it connects to a remote member instead.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
 
+/// The state that the routers on all threads of a node share.
+#[derive(Clone, Default)]
+pub(super) struct NodeWide {
+    pub(super) scripts: SharedScripts,
+    pub(super) rounds: Arc<Mutex<Rounds>>,
+    pub(super) queued: Arc<Total>,
+    unread_bytes: Arc<AtomicUsize>,
+}
+
 pub(super) struct Shared {
     pub(super) env: Env,
-    pub(super) root: Rc<dyn Group>,
+    /// The node's member of the root group. `None` on a front thread.
+    pub(super) root: Option<Rc<dyn Group>>,
     pub(super) table: RefCell<ClientTable>,
     pub(super) state_sync: SharedStateSync,
     /// Publishes the number of shards in the router's current shard map.
@@ -53,18 +66,36 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
-        let table = RefCell::new(ClientTable::new(Routes::new(env, Rc::clone(&root))));
+        let mut routes = Routes::new(env, Rc::<dyn Group>::clone(&root), NodeWide::default());
+        routes.root_route.upstream = Some(ROOT_UPSTREAM);
+        Self::with_routes(routes, Some(root))
+    }
+
+    pub(super) fn for_front(env: &Env, root: Rc<dyn RootServices>, node: &NodeWide) -> Rc<Self> {
+        Self::with_routes(Routes::new(env, root, node.clone()), None)
+    }
+
+    fn with_routes(routes: Routes, root: Option<Rc<dyn Group>>) -> Rc<Self> {
         Rc::new(Self {
-            env: env.clone(),
+            env: routes.env.clone(),
             root,
-            table,
+            unread_bytes: Arc::clone(&routes.node_wide.unread_bytes),
+            table: RefCell::new(ClientTable::new(routes)),
             state_sync: SharedStateSync::default(),
             shards: watch::Sender::new(0),
             machine: OnceCell::new(),
             applied_layout: Cell::new(None),
             is_ready: Cell::new(false),
-            unread_bytes: Arc::default(),
         })
+    }
+
+    /// Returns the root group's member, for operations that only the main thread performs.
+    pub(super) fn root(&self) -> &dyn Group {
+        self.root.as_deref().expect("a front thread routes only data commands")
+    }
+
+    fn is_root_loading(&self) -> bool {
+        self.root.as_ref().is_some_and(|root| root.is_loading())
     }
 
     /// Starts the router's background tasks. From now on, sessions send their requests through the
@@ -72,6 +103,9 @@ impl Shared {
     pub(super) fn start(self: &Rc<Self>, machine: Rc<dyn ShardAccess>) {
         let mut changes = machine.changes();
         let mut reconnect = self.table.borrow().routes.reconnect.subscribe();
+        if self.root.is_none() {
+            self.add_local_upstream(&*machine, &mut self.table.borrow_mut(), ShardId::ROOT);
+        }
         assert!(self.machine.set(machine).is_ok(), "a root has one router");
         self.spawn(|table, cx| {
             table.flush(cx);
@@ -115,7 +149,7 @@ impl Shared {
     /// Returns whether the node is still loading data and cannot route requests yet. Shard members
     /// that start after the router has become ready do not make the node report loading again.
     pub(super) fn is_loading(&self) -> bool {
-        self.root.is_loading()
+        self.is_root_loading()
             || (!self.is_ready.get()
                 && self.machine.get().is_some_and(|machine| machine.is_loading()))
     }
@@ -170,7 +204,7 @@ impl Shared {
         }
         let has_upstreams =
             table.routes.shards().all(|shard| table.routes.upstream_for(shard).is_some());
-        if !self.root.is_loading() && (has_upstreams || !machine.is_loading()) {
+        if !self.is_root_loading() && (has_upstreams || !machine.is_loading()) {
             self.is_ready.set(true);
         }
     }
@@ -194,15 +228,24 @@ impl Shared {
         if serves
             && route.opened_at.is_none_or(|at| now.since(at) >= SETTLE_TIME || is_local.is_some())
         {
-            let exchange = Arc::new(Exchange::new(Arc::clone(&self.unread_bytes)));
-            machine.relay(shard, Arc::clone(&exchange));
-            return self.add_upstream(table, shard, exchange, true);
+            return self.add_local_upstream(machine, table, shard);
         }
         if !route.is_connecting {
             route.is_connecting = true;
             self.env.tasks.spawn(Box::pin(connect(Rc::downgrade(self), shard)));
         }
         table.retire_upstream(shard);
+    }
+
+    fn add_local_upstream(
+        self: &Rc<Self>,
+        machine: &dyn ShardAccess,
+        table: &mut ClientTable,
+        shard: ShardId,
+    ) {
+        let exchange = Arc::new(Exchange::new(Arc::clone(&self.unread_bytes)));
+        machine.relay(shard, Arc::clone(&exchange));
+        self.add_upstream(table, shard, exchange, true);
     }
 
     fn add_upstream(

@@ -62,7 +62,7 @@ impl SharedStateSync {
 /// Triggers copying of the root group's current users, functions and settings, and waits until
 /// every shard has them. Fails with an unknown outcome after [`COPY_TIMEOUT`].
 pub(super) async fn propagate(shared: Rc<Shared>) -> Result<(), Error> {
-    let revision = shared.root.shared_revision();
+    let revision = shared.root().shared_revision();
     let mut copied = shared.state_sync.copied.subscribe();
     shared.state_sync.wanted.send_replace(revision);
     if planted::is(Planted::AnsweredBeforeCopy) {
@@ -152,7 +152,7 @@ async fn sync_shard(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
         let role = machine.member(shard).map(|member| member.status().role);
         let is_leader = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
         let requested = *wanted.borrow_and_update();
-        let target = if is_leader { shared.root.shared_revision() } else { requested };
+        let target = if is_leader { shared.root().shared_revision() } else { requested };
         // Poll periodically only if this node has a member of the shard. Otherwise wait for a
         // notification.
         let mut pause = role.map(|_| RECHECK_INTERVAL);

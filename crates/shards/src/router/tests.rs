@@ -97,3 +97,29 @@ fn a_divided_write_that_fails_in_part_is_unknown() {
     world.cluster.failures.borrow_mut().insert(ShardId(1), rejection.clone());
     assert_eq!(ask(&mut world, "DEL"), Err(rejection));
 }
+
+#[test]
+fn a_gathered_write_is_sent_ahead_of_a_read_or_after_a_timeout() {
+    let mut world = World::new(1, 3);
+    let mut client = world.open();
+    let mut others = Vec::from_iter((0..16).map(|_| world.open()));
+    client.session.submit(call("GET k").as_call());
+    world.answers(&mut client);
+    for value in ["read", "timeout"] {
+        others.iter_mut().for_each(|other| other.session.submit(call("SET k old").as_call()));
+        while world.run_task() {}
+        client.session.submit(call(&format!("SET k {value}")).as_call());
+        while world.run_task() {}
+        for other in &mut others {
+            world.answers(other);
+        }
+        assert!(client.poll().is_pending(), "the write waits for the other clients");
+        if value == "read" {
+            client.session.submit(call("GET k").as_call());
+            assert_eq!(world.answers(&mut client), [Ok(Reply::Ok), Ok(Reply::Bulk(value.into()))]);
+        } else {
+            world.run_for(10);
+            assert_eq!(world.answers(&mut client), [Ok(Reply::Ok)]);
+        }
+    }
+}

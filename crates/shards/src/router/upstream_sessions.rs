@@ -19,7 +19,7 @@ use super::group_set::GroupSet;
 use super::part::{Part, PartScope};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{SavedRequest, Work};
-use super::script_cache::{ScriptCache, Sha};
+use super::script_cache::{Sha, SharedScripts};
 use super::slot_set::slots_of;
 use super::submission::Submission;
 
@@ -41,7 +41,7 @@ pub(super) struct UpstreamSession {
     sent_settings: Option<(Rc<Caller>, Consistency)>,
     /// The client previously used another member of the same shard, and this member may lag behind
     /// that one. Stale reads are upgraded to linearizable reads until a request succeeds on this
-    /// member, so that the client never sees older data.
+    /// member or the member has caught up, so that the client never sees older data.
     may_lag: bool,
 }
 
@@ -115,6 +115,14 @@ impl UpstreamSessions {
                 index
             });
         self.all.get_mut(index).expect("it is there")
+    }
+
+    /// Assumes that the client has seen newer data of every shard through another router.
+    pub(super) fn assume_lag(&mut self) {
+        self.used_groups = GroupSet::ALL;
+        for session in &mut self.all {
+            session.may_lag = session.upstream != ROOT_UPSTREAM;
+        }
     }
 
     /// Sends a control message, such as a tracking update, that does not depend on the client's
@@ -216,6 +224,10 @@ impl UpstreamSessions {
             Consistency::Configured => caller.consistency.unwrap_or(routes.consistency),
             requested => requested,
         };
+        if session.may_lag && matches!(consistency, Consistency::Stale { .. }) {
+            session.may_lag =
+                !routes.upstream(upstream).is_some_and(|it| it.exchange.has_caught_up());
+        }
         let consistency = match consistency {
             Consistency::Stale { .. } if part.forbids_stale_read || session.may_lag => {
                 Consistency::Linearizable
@@ -289,7 +301,7 @@ impl UpstreamSessions {
                 for call in &mut transaction.calls {
                     let args = call.args.as_args();
                     if let Some(eval) = self.attach_script_body(
-                        &mut routes.scripts,
+                        &routes.node_wide.scripts,
                         part,
                         call.spec,
                         args,
@@ -325,7 +337,7 @@ impl UpstreamSessions {
                 Rewrite::Transaction(Transaction { calls: calls.into(), ..Transaction::default() })
             }
             _ => match self.attach_script_body(
-                &mut routes.scripts,
+                &routes.node_wide.scripts,
                 part,
                 spec,
                 args,
@@ -343,7 +355,7 @@ impl UpstreamSessions {
     #[inline]
     fn attach_script_body(
         &mut self,
-        scripts: &mut ScriptCache,
+        scripts: &SharedScripts,
         part: &Part,
         spec: &Spec,
         args: Args<'_>,
@@ -356,7 +368,7 @@ impl UpstreamSessions {
             _ => return None,
         });
         let destination = destination_of(part)?;
-        let (sha, body) = scripts.missing_from(part.shard, args.at(1))?;
+        let (sha, body) = scripts.lock().missing_from(part.shard, args.at(1))?;
         if self.scripts_in_flight.contains(&(destination, sha)) {
             return None;
         }
@@ -391,7 +403,7 @@ impl UpstreamSessions {
     /// executed, records that the target group has now cached those scripts.
     pub(super) fn record_loaded_scripts(
         &mut self,
-        scripts: &mut ScriptCache,
+        scripts: &SharedScripts,
         part: &Part,
         attached_scripts: Vec<Sha>,
         answer: &Answer,
@@ -400,7 +412,7 @@ impl UpstreamSessions {
         for sha in attached_scripts {
             self.scripts_in_flight.remove(&(destination, sha));
             if answer.as_ref().is_ok_and(has_certainly_run) {
-                scripts.mark_cached(part.shard, &sha);
+                scripts.lock().mark_cached(part.shard, &sha);
             }
         }
     }

@@ -38,8 +38,8 @@ struct UnderWay {
     /// One operation, or one for each of the commands if they are divided.
     ids: Vec<OperationId>,
     commands: Vec<Command>,
-    /// A SELECT was sent before it.
-    selects: bool,
+    /// The number of commands, such as SELECT, that were sent first and are not in the history.
+    unrecorded: usize,
 }
 
 /// A transaction under WATCH.
@@ -123,7 +123,7 @@ impl Connection {
             }
             let mut bytes = Vec::new();
             for commands in operations {
-                self.begin(clients, commands, &mut bytes);
+                self.begin(env, clients, commands, &mut bytes);
             }
             let sent = within(env, REPLY_LIMIT, self.stream.write_all(&bytes)).await;
             failure = match sent {
@@ -149,8 +149,10 @@ impl Connection {
     }
 
     /// Appends the requests for `commands`, and writes them to the history.
-    fn begin(&mut self, clients: &Clients, commands: Vec<Command>, into: &mut Vec<u8>) {
+    fn begin(&mut self, env: &Env, clients: &Clients, commands: Vec<Command>, into: &mut Vec<u8>) {
         let selects = commands.first().is_some_and(|first| self.select(first.key(), into));
+        let added = if clients.moves { provoke_move(env, into) } else { 0 };
+        let unrecorded = usize::from(selects) + added;
         let order = |command: &Command| clients.history.borrow().order_of(command.key());
         let ids = if commands.iter().map(order).min() == commands.iter().map(order).max() {
             encode_operation(&commands, into);
@@ -161,7 +163,7 @@ impl Connection {
             encode_request(&Vec::from_iter([name].into_iter().chain(keys)), into);
             commands.iter().map(|it| clients.call(self.asker, vec![it.clone()])).collect()
         };
-        self.under_way.push_back(UnderWay { ids, commands, selects });
+        self.under_way.push_back(UnderWay { ids, commands, unrecorded });
     }
 
     /// Appends a SELECT if `key` is in another database; true if so.
@@ -256,11 +258,11 @@ impl Connection {
         clients: &Clients,
         outcomes: &mut Vec<(OperationId, Outcome)>,
     ) -> io::Result<()> {
-        while let Some(UnderWay { ids, commands, selects }) = self.under_way.front().cloned() {
+        while let Some(UnderWay { ids, commands, unrecorded }) = self.under_way.front().cloned() {
             // A transaction has one reply for MULTI, one for each command, and one for EXEC.
             let is_divided = ids.len() > 1;
             let count = if commands.len() == ids.len() { 1 } else { commands.len() + 2 };
-            let outcome = outcome(&commands, self.frames(count + usize::from(selects)).await?);
+            let outcome = outcome(&commands, self.frames(count + unrecorded).await?);
             self.under_way.pop_front();
             match &outcome {
                 Outcome::Done(_) if is_divided => clients.now.count(DIVIDED),
@@ -311,6 +313,23 @@ fn unchanged(mut replies: Vec<Reply>, before: Option<Reply>) -> Vec<Reply> {
         *now = Reply::Unexpected(format!("{now} under WATCH, and before: {before}").into());
     }
     replies
+}
+
+/// Sometimes appends commands that move the connection to a front thread, or back to the main
+/// thread. Returns the number of commands.
+fn provoke_move(env: &Env, into: &mut Vec<u8>) -> usize {
+    let (words, count): (&[&str], usize) = match env.rng.below(8) {
+        0 => (&["CLIENT", "ID"], 1),
+        // Just below the first threshold, so that a recorded command can trigger the move.
+        1 => (&["PING"], 62),
+        // A long stay on a front thread keeps the threshold from growing.
+        2 | 3 => (&["PING"], 1200),
+        _ => return 0,
+    };
+    for _ in 0..count {
+        encode_request(words, into);
+    }
+    count
 }
 
 fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {

@@ -18,6 +18,7 @@ mod divergence;
 mod eviction;
 mod failover;
 mod far_shards;
+mod front_threads;
 mod full_disk;
 mod growing;
 mod growth_faults;

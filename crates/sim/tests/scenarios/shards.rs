@@ -168,3 +168,62 @@ fn a_machine_that_has_just_given_a_lead_away_gets_none_in_return_until_it_has_st
     assert!(!leaders(&mut sim, 2).contains(&last));
     assert!(leaders(&mut sim, 3).contains(&last));
 }
+
+/// Writes to all three shards through the node `number` for at least `seconds`. Returns each
+/// shard's leader and term afterwards.
+fn write_through(sim: &mut Sim, number: u64, seconds: u64) -> [(u64, u64); 3] {
+    let keys = Vec::from_iter((0..60).map(|key| format!("key:{key}")));
+    let commands = Vec::from_iter(keys.iter().map(|key| ["SET", key.as_str(), "v"]));
+    let commands = Vec::from_iter(commands.iter().map(<[&str; 3]>::as_slice));
+    for _ in 0..2 * seconds {
+        for (reply, _) in sim.ask_all(number, &commands) {
+            assert_eq!(reply, ok());
+        }
+        sim.run_for(Duration::from_millis(500));
+    }
+    sim.world.forget_steps();
+    let leaders = [1, 2, 3].map(|shard| {
+        sim.group = ShardId(shard);
+        let leader = sim.leader().unwrap();
+        (leader, sim.status(leader).term)
+    });
+    sim.group = ShardId::ROOT;
+    leaders
+}
+
+#[test]
+fn shard_leadership_follows_the_clients_once_and_spreads_when_they_stop() {
+    let mut sim = in_zones(1, 0, |spec| spec.shards = 3, |_, _| ());
+    assert_eq!(order(&mut sim, "TRANSFER n3"), ok());
+    let before = write_through(&mut sim, 2, 2);
+    let expected = before.map(|(leader, term)| (2, term + u64::from(leader != 2)));
+    assert_eq!(write_through(&mut sim, 2, 14), expected);
+    assert_eq!(write_through(&mut sim, 2, 24), expected, "balancing undoes nothing");
+    assert_eq!(sim.leader(), Some(3), "the operator has chosen the root group's leader");
+    sim.until_shards_follow();
+}
+
+#[test]
+fn the_leader_zone_takes_precedence_over_the_clients() {
+    let mut sim = in_zones(1, 0, |spec| spec.shards = 3, |_, _| ());
+    write_through(&mut sim, 2, 8);
+    let zone = sim.status(1).members.into_iter().find(|node| node.id == "n3").unwrap().zone;
+    assert_eq!(order(&mut sim, &format!("POLICY lead-in {zone}")), ok());
+    let moved = write_through(&mut sim, 2, 8);
+    assert_eq!(moved.map(|(leader, _)| leader), [3; 3]);
+    assert_eq!(write_through(&mut sim, 2, 5), moved);
+}
+
+#[test]
+fn shard_leadership_ignores_the_clients_with_direct_routing_or_an_older_format() {
+    for (format, has_direct_routing) in [(4, false), (5, true)] {
+        let adjust = move |_: &_, config: &mut quorate_node::Config| {
+            config.formats.highest = format;
+            config.cluster_mode = has_direct_routing;
+            config.cluster_direct_routing = has_direct_routing;
+        };
+        let mut sim = in_zones(1, 0, |spec| spec.shards = 3, adjust);
+        let before = write_through(&mut sim, 2, 2);
+        assert_eq!(write_through(&mut sim, 2, 14), before, "format {format}");
+    }
+}

@@ -9,6 +9,14 @@ use super::{Facts, Lines, members, one_line};
 pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("num_shards", facts.status.shards.len());
     facts.usage.iter().for_each(|usage| lines.put("cores", usage.cores));
+    if let Some(load) = facts.session.server.env.tasks.cpu_load() {
+        lines.put("process_cpu_percent", load.process_percent);
+        for thread in load.threads {
+            let (running, waiting) = (thread.running_percent, thread.waiting_percent);
+            let name = format!("thread_load_{}", thread.name);
+            lines.put(&name, format_args!("running={running},waiting={waiting}"));
+        }
+    }
     for (name, texts) in
         [("change", facts.status.changes()), ("obstacle", facts.status.obstacles())]
     {
@@ -59,6 +67,7 @@ fn of_shard(root: &Status, shard: &ShardStatus) -> Lines {
         lines.put(name, number);
     }
     for (name, text) in [
+        ("client_node", &shard.client_node),
         ("read_only", &own.read_only),
         ("trouble", &own.trouble),
         ("waits_for", &own.waits_for),

@@ -5,13 +5,11 @@
 //! heartbeats. The remote node could fail unnoticed during that time, so it must answer a probe
 //! before the next batch is sent.
 
-use std::cell::Cell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
-use std::rc::Rc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -59,7 +57,7 @@ pub(super) struct RouterEnd {
     audit: Audit,
     /// The highest applied log index that the shard has reported with its events. `WAIT` uses this
     /// index, because it covers every write that was acknowledged over this connection.
-    applied_index: Rc<Cell<u64>>,
+    applied_index: Arc<AtomicU64>,
     is_leaving: bool,
 }
 
@@ -71,7 +69,7 @@ impl RouterEnd {
     pub(super) fn new(
         pump: Pump<MemberMessage>,
         exchange: &Arc<Exchange>,
-        applied_index: Rc<Cell<u64>>,
+        applied_index: Arc<AtomicU64>,
     ) -> Self {
         Self {
             pump,
@@ -191,7 +189,7 @@ impl RouterEnd {
         }
         self.is_leaving |= message.is_leaving;
         if !message.events.is_empty() {
-            self.applied_index.update(|index| index.max(message.applied));
+            self.applied_index.fetch_max(message.applied, Ordering::Relaxed);
         }
         let acknowledged =
             self.unacknowledged.drain(..message.batches.min(self.unacknowledged.len())).sum();

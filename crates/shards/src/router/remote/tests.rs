@@ -2,11 +2,9 @@
 //! The tests act as the router and the relay. A task runs only when it is woken, and time advances
 //! only when a test advances it.
 
-use std::cell::Cell;
 use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -89,7 +87,7 @@ impl Wake for Flag {
 struct Link {
     router: Arc<Exchange>,
     relay: Arc<Exchange>,
-    applied_index: Rc<Cell<u64>>,
+    applied_index: Arc<AtomicU64>,
     tasks: Vec<(Task, Arc<Flag>)>,
     network: Network,
     runtime: ManualRuntime,
@@ -113,11 +111,11 @@ impl Link {
         let [near, far] =
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
         let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
-        let applied_index = Rc::default();
+        let applied_index = Arc::default();
         let near = RouterEnd::new(
             Pump::new(&env, near, Arc::default()),
             &router,
-            Rc::clone(&applied_index),
+            Arc::clone(&applied_index),
         );
         let far = MemberEnd::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
@@ -367,13 +365,13 @@ fn the_router_counts_a_request_until_the_other_end_has_answered_it() {
     let mut link = Link::new();
     link.send(call(&[b"SET", b"k", b"v"]));
     assert_eq!(words(&link.arrived()[0], 0..3), [&b"SET"[..], b"k", b"v"]);
-    assert_eq!((link.router_queued_bytes(), link.applied_index.get()), (5, 0));
+    assert_eq!((link.router_queued_bytes(), link.applied_index.load(Ordering::Relaxed)), (5, 0));
     link.relay.unanswered_bytes.store(900, Ordering::Relaxed);
     link.advance(2);
     assert_eq!(link.router_queued_bytes(), 900);
     link.relay.unanswered_bytes.store(0, Ordering::Relaxed);
     assert_eq!(link.answer(Ok(Reply::Ok).into()).answer, Ok(Reply::Ok));
-    assert_eq!((link.router_queued_bytes(), link.applied_index.get()), (0, 77));
+    assert_eq!((link.router_queued_bytes(), link.applied_index.load(Ordering::Relaxed)), (0, 77));
 }
 
 #[test]

@@ -20,7 +20,7 @@ use quorate_api::{
     Transaction,
 };
 
-use crate::router::group::{Group, Report};
+use crate::router::group::{Group, Report, RootServices};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -258,6 +258,19 @@ struct MemberSession {
     acl_version: AclVersion,
 }
 
+impl RootServices for Member {
+    fn request_timeout(&self) -> Duration {
+        REQUEST_TIMEOUT
+    }
+    fn consistency(&self) -> Consistency {
+        Consistency::Linearizable
+    }
+    fn caches(&self) -> Arc<PrefixSet> {
+        Arc::clone(&self.0.caches.borrow())
+    }
+    fn free(&self, _: Box<dyn Send>) {}
+}
+
 impl Group for Member {
     fn was_removed(&self) -> bool {
         false
@@ -279,20 +292,10 @@ impl Group for Member {
     fn is_loading(&self) -> bool {
         false
     }
-    fn request_timeout(&self) -> Duration {
-        REQUEST_TIMEOUT
-    }
-    fn consistency(&self) -> Consistency {
-        Consistency::Linearizable
-    }
     fn shared_revision(&self) -> u64 {
         0
     }
-    fn caches(&self) -> Arc<PrefixSet> {
-        Arc::clone(&self.0.caches.borrow())
-    }
     fn limit_tracking(&self, _: usize) {}
-    fn free(&self, _: Box<dyn Send>) {}
 }
 
 impl MemberSession {

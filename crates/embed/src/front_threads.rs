@@ -1,0 +1,68 @@
+//! Starts the front threads of a sharded node, each with a Redis server and a router.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_api::versioned::first;
+use quorate_api::{Api as _, Session};
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+use quorate_resp::{Front, FrontApi};
+use quorate_shards::{FrontRouter, MainThread};
+
+use crate::member::Member;
+
+/// How often a starting node checks whether its router is ready.
+const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+struct Routed(FrontRouter);
+
+impl FrontApi for Routed {
+    fn open(&self) -> Box<dyn Session> {
+        self.0.open()
+    }
+
+    fn free(&self, garbage: Box<dyn Send>) {
+        self.0.free(garbage);
+    }
+}
+
+/// Waits until the node serves shards, which may never happen, and then runs `count` front threads.
+/// Dropping the future stops the threads.
+pub(crate) async fn run(env: Env, member: Member, resp: Rc<quorate_resp::Server>, count: usize) {
+    let machine = member.with_shards().await;
+    let mut changes = machine.changes();
+    while machine.layout().is_none_or(|layout| layout.map.count() == 0) {
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+    while member.is_loading() {
+        env.clock.sleep(READY_CHECK_INTERVAL).await;
+    }
+    resp.set_sharded();
+    let Some(clients) = member.clients().filter(|_| count > 0) else { return };
+    let (main_thread, serving) = MainThread::new(clients, machine.clone());
+    for number in 1..=count {
+        let started = resp.add_front(|front| {
+            let (front_env, main_thread) = (env.clone(), main_thread.clone());
+            let main = move || -> Task { Box::pin(run_front(front_env, front, main_thread)) };
+            env.tasks.spawn_thread(&format!("front-{number}"), Box::new(main))
+        });
+        if let Err(error) = started {
+            tracing::warn!(
+                %error,
+                "can't start front thread {number} of {count}: raise the limits on threads and \
+                 open files, and restart the node"
+            );
+            break;
+        }
+    }
+    serving.await;
+}
+
+async fn run_front(env: Env, front: Front, main_thread: MainThread) {
+    let connect =
+        || -> Box<dyn FrontApi> { Box::new(Routed(FrontRouter::start(main_thread.clone()))) };
+    first(main_thread.stopped(), front.run(env, connect)).await;
+}

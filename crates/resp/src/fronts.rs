@@ -1,0 +1,181 @@
+//! Serves the busy connections of a sharded node on several *front threads*
+//! (`docs/decisions/0083`).
+//!
+//! Each front thread has its own [`Server`], which executes only data commands. A connection starts
+//! on the main thread, and [`placement`] decides when the connection moves. The connection's task
+//! on the main thread waits until the connection returns or closes.
+//!
+//! The threads share the client registry, the diagnostics and the memory limits. State that every
+//! command uses is private to each thread, and [`sharing`] keeps that state up to date.
+
+pub(crate) mod placement;
+pub(crate) mod sharing;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::audit::Audit;
+use quorate_api::traffic::Tap;
+use quorate_api::versioned::first;
+use quorate_api::{Consistency, Session};
+use quorate_env::Env;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use self::sharing::Controls;
+use crate::connection::moving::Detached;
+use crate::connection::{Connection, End};
+use crate::options::Options;
+use crate::server::{Server, Shared, Thread};
+use crate::{audited_writes, stats};
+
+/// How often a front thread adds its counters to the node's statistics.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a killed connection waits for its shard to cancel a blocked command.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The part of [`quorate_api::Api`] that is available on a front thread.
+pub trait FrontApi {
+    /// Opens a session for data commands and transactions.
+    fn open(&self) -> Box<dyn Session>;
+    /// Frees a large value on another thread.
+    fn free(&self, garbage: Box<dyn Send>);
+}
+
+/// A connection for a front thread, and the channel on which the connection returns.
+type Arrival = (Box<Detached>, oneshot::Sender<Box<Detached>>);
+
+/// The main thread's handle to a front thread.
+pub(crate) struct FrontHandle {
+    /// Holds at most one element for each open connection.
+    arrivals: mpsc::UnboundedSender<Arrival>,
+    pub(crate) connections: Cell<usize>,
+}
+
+/// Everything that a front thread needs from the main thread's server.
+pub struct Front {
+    arrivals: mpsc::UnboundedReceiver<Arrival>,
+    controls: watch::Receiver<Controls>,
+    shared: Arc<Shared>,
+    is_unlocked: bool,
+    password: Option<String>,
+    audit: Audit,
+    tap: Tap,
+    consistency: Consistency,
+}
+
+impl std::fmt::Debug for Front {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Front")
+    }
+}
+
+impl Server {
+    /// Tells the server that the node has shards and has loaded its data.
+    pub fn set_sharded(&self) {
+        // The call also subscribes to the users, which the front threads need.
+        self.is_sharded.set(!self.is_loading());
+    }
+
+    /// Adds a front thread. `start` must spawn a thread that calls [`Front::run`].
+    ///
+    /// # Errors
+    /// Returns the error of `start`. The server then continues without that thread.
+    pub fn add_front<E>(&self, start: impl FnOnce(Front) -> Result<(), E>) -> Result<(), E> {
+        let (sender, arrivals) = mpsc::unbounded_channel();
+        let mut controls = self.shared.controls.subscribe();
+        controls.mark_changed();
+        start(Front {
+            arrivals,
+            controls,
+            shared: Arc::clone(&self.shared),
+            is_unlocked: self.logins.is_unlocked(),
+            password: self.password.clone(),
+            audit: self.audit.clone(),
+            tap: self.tap.clone(),
+            consistency: self.consistency,
+        })?;
+        let handle = FrontHandle { arrivals: sender, connections: Cell::new(0) };
+        self.fronts.borrow_mut().push(Rc::new(handle));
+        Ok(())
+    }
+
+    /// Sends `connection` to the front thread with the fewest connections, and waits until the
+    /// connection returns. Returns `None` if the connection has closed on the front thread.
+    pub(crate) async fn serve_on_front(&self, connection: Box<Detached>) -> Option<Box<Detached>> {
+        let front = self.fronts.borrow().iter().min_by_key(|it| it.connections.get()).cloned();
+        let Some(front) = front else { return Some(connection) };
+        let (sender, returned) = oneshot::channel();
+        if let Err(mpsc::error::SendError((connection, _))) =
+            front.arrivals.send((connection, sender))
+        {
+            self.fronts.borrow_mut().retain(|other| !Rc::ptr_eq(other, &front));
+            return Some(connection);
+        }
+        stats::add(&self.moves, 1);
+        front.connections.update(|count| count + 1);
+        let returned = returned.await.ok();
+        front.connections.update(|count| count - 1);
+        stats::add(&self.moves, u64::from(returned.is_some()));
+        returned
+    }
+}
+
+impl Front {
+    /// Serves connections on the calling thread until the main thread's server is dropped. Calls
+    /// `connect` when the first connection arrives, so that an unused thread costs nothing.
+    pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn FrontApi>) {
+        let Self { mut arrivals, controls, shared, is_unlocked, password, audit, tap, consistency } =
+            self;
+        let Some(arrival) = arrivals.recv().await else { return };
+        let options =
+            Options { password, is_unlocked, audit, tap, consistency, ..Options::default() };
+        let thread = Thread::Front {
+            api: connect(),
+            changes: RefCell::new(controls),
+            controls: RefCell::default(),
+        };
+        let server = Server::on_thread(thread, shared, String::new(), env.clone(), options);
+        server.set_sharded();
+        env.tasks.spawn(Box::pin(serve(Rc::clone(&server), arrival)));
+        let accepting = async {
+            while let Some(arrival) = arrivals.recv().await {
+                env.tasks.spawn(Box::pin(serve(Rc::clone(&server), arrival)));
+            }
+        };
+        let reporting = async {
+            loop {
+                env.clock.sleep(REPORT_INTERVAL).await;
+                server.report_counters();
+            }
+        };
+        first(accepting, reporting).await;
+    }
+}
+
+/// Serves a connection on a front thread until the connection closes or must return.
+async fn serve(server: Rc<Server>, (detached, main_thread): Arrival) {
+    let node = audited_writes::open(&server, &detached.profile);
+    let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
+    let end = poll_fn(|cx| connection.poll(cx)).await;
+    server.strangers.leave(connection.session.profile.id);
+    // Order matters: if the client's next command is INFO, the reply must count its commands.
+    server.report_counters();
+    if end == End::Moving {
+        // The send fails only if the node has stopped, and then closes the connection.
+        drop(main_thread.send(connection.detach().0));
+    } else if connection.session.profile.is_killed() && connection.session.waits_for_element() {
+        // CLIENT KILL replies when this task ends. The shard must have cancelled the blocked
+        // command by then, or a push through another thread could overtake the cancellation.
+        let node = &mut connection.session.node;
+        node.cut_short();
+        let cancellation = async {
+            while node.outstanding() > 0 {
+                drop(poll_fn(|cx| node.poll_answer(cx)).await);
+            }
+        };
+        first(cancellation, server.env.clock.sleep(CANCEL_TIMEOUT)).await;
+    }
+}

@@ -1,0 +1,155 @@
+//! Decides when a connection moves between the main thread and a front thread. The decision depends
+//! only on counts of commands, so that simulations stay deterministic.
+
+use quorate_api::command::{Family, Flags};
+use quorate_api::{CommandId as Id, Consistency, Spec};
+
+use crate::blocked::Blocked;
+use crate::encode::Protocol;
+use crate::server::Thread;
+use crate::session::{Replying, Session};
+
+/// A new connection moves to a front thread after this many consecutive data commands.
+const THRESHOLD_MIN: u32 = 64;
+const THRESHOLD_MAX: u32 = 4096;
+/// If a connection returns after fewer commands, the two moves were not worth their cost, and the
+/// connection's threshold doubles.
+const SHORT_STAY: u32 = 1024;
+/// A connection leaves the main thread between two pipelines, because a client may close without
+/// reading its replies. Only a pipeline of this many commands is interrupted for the move.
+const ENDLESS_PIPELINE: u32 = 16 * 1024;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Placement {
+    /// The consecutive commands on the current thread that a front thread can execute.
+    streak: u32,
+    threshold: u32,
+}
+
+impl Default for Placement {
+    fn default() -> Self {
+        Self { streak: 0, threshold: THRESHOLD_MIN }
+    }
+}
+
+impl Placement {
+    /// Returns the state after a move.
+    pub(crate) fn moved(self, is_to_front: bool) -> Self {
+        let threshold = match self.streak {
+            _ if is_to_front => self.threshold,
+            ..SHORT_STAY => (2 * self.threshold).min(THRESHOLD_MAX),
+            _ => THRESHOLD_MIN,
+        };
+        Self { streak: 0, threshold }
+    }
+}
+
+/// Returns true if the command needs only a [`FrontApi`](super::FrontApi).
+#[inline]
+fn runs_on_front(spec: &Spec) -> bool {
+    match spec.family {
+        Family::Transaction => true,
+        Family::Connection => matches!(spec.id, Id::Ping | Id::Echo | Id::Select),
+        Family::Versioned | Family::PubSub | Family::Server | Family::Internal => false,
+        _ => {
+            spec.flags.has(Flags::READ | Flags::WRITE)
+                && !spec.flags.has(Flags::TRANSLATED | Flags::INTERNAL)
+                && spec.id != Id::Memory
+        }
+    }
+}
+
+impl Session {
+    /// Returns true if the connection must move to another thread before it executes `command`.
+    /// The connection is then blocked until all earlier commands are answered.
+    #[inline]
+    pub(crate) fn moves_before(&mut self, command: Option<&Spec>) -> bool {
+        let is_eligible = command.is_some_and(runs_on_front) && self.server.pause.get().is_none();
+        let Placement { streak, threshold } = self.placement;
+        let moves = match self.server.thread {
+            Thread::Front { .. } => !is_eligible || self.profile.is_redirect_target.get(),
+            Thread::Main(_) => is_eligible && streak >= threshold && self.may_leave_main_thread(),
+        };
+        if moves {
+            self.blocked = Blocked::Moving;
+        } else {
+            self.placement.streak = if is_eligible { streak.saturating_add(1) } else { 0 };
+        }
+        moves
+    }
+
+    #[inline]
+    fn may_leave_main_thread(&self) -> bool {
+        // After a move, a stale read may need the leader to stay monotonic. A client that reads
+        // stale data expects replies without a leader, so that client does not move.
+        let reads_stale = || {
+            matches!(self.consistency.unwrap_or(self.server.consistency), Consistency::Stale { .. })
+        };
+        (self.replies.all_answered() || self.placement.streak >= ENDLESS_PIPELINE)
+            && !self.server.fronts.borrow().is_empty()
+            && self.multi.is_none()
+            && self.access.is_known()
+            && self.unconfirmed.is_none()
+            && self.replying == Replying::On
+            && !self.receives_pushes()
+            && !self.profile.is_http.get()
+            && !self.profile.is_dismissed()
+            && !reads_stale()
+    }
+
+    /// Returns true if the connection receives messages, invalidations or the output of MONITOR.
+    fn receives_pushes(&self) -> bool {
+        self.tracking.is_some()
+            || self.feed.is_some()
+            || self.profile.is_redirect_target.get()
+            || !self.subscriptions.counts().is_zero()
+    }
+
+    /// Returns true if redirected invalidations cannot reach the client on this thread. A blocked
+    /// connection cannot move, so it is closed, which makes the client discard its cache.
+    pub(crate) fn misses_invalidations(&self) -> bool {
+        self.server.is_front()
+            && self.profile.is_redirect_target.get()
+            && self.replies.protocol == Protocol::Resp3
+    }
+
+    /// Returns true if the connection must move now. Redirected invalidations are queued on the
+    /// main thread, so their recipient returns without waiting for its next command.
+    pub(crate) fn is_ready_to_move(&mut self) -> bool {
+        if self.profile.is_redirect_target.get()
+            && self.server.is_front()
+            && matches!(self.blocked, Blocked::No)
+        {
+            self.blocked = Blocked::Moving;
+        }
+        matches!(self.blocked, Blocked::Moving) && self.replies.all_answered() && !self.ending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::command;
+    use quorate_api::scope::changes_shared;
+
+    use super::*;
+
+    #[test]
+    fn front_threads_run_the_commands_of_job_queues_but_no_change_of_shared_state() {
+        for id in [Id::Get, Id::Evalsha, Id::Bzpopmin, Id::Xreadgroup, Id::Exec, Id::Ping] {
+            assert!(runs_on_front(command::spec(id)), "{id:?}");
+        }
+        for spec in command::all().filter(|spec| changes_shared(spec.id)) {
+            assert!(!runs_on_front(spec), "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn short_stays_raise_the_threshold_up_to_a_limit_and_a_long_stay_resets_it() {
+        let mut placement = Placement::default();
+        for expected in [128, 256, 512, 1024, 2048, 4096, 4096] {
+            placement = Placement { streak: SHORT_STAY - 1, ..placement.moved(true) }.moved(false);
+            assert_eq!(placement.threshold, expected);
+        }
+        assert_eq!(Placement { streak: SHORT_STAY, ..placement }.moved(false).threshold, 64);
+    }
+}

@@ -1,0 +1,92 @@
+//! Copies users and settings from the main thread to the front threads, and counters back.
+//!
+//! The main thread publishes a change before it replies to the command that made the change. A
+//! front thread checks for changes after every socket read. A command that a client sends after
+//! such a reply therefore sees the change on any thread.
+
+use std::sync::Arc;
+
+use quorate_api::acl::Users;
+
+use crate::commands::pause::state::Pause;
+use crate::server::{Server, Thread};
+
+/// The main thread's state that also governs the connections on front threads.
+#[derive(Clone, Default)]
+pub(crate) struct Controls {
+    pub(crate) users: Arc<Users>,
+    users_version: u64,
+    pause: Option<Pause>,
+    is_draining: bool,
+    lets_go: bool,
+    /// The number of times that CONFIG RESETSTAT has run.
+    resets: u64,
+}
+
+impl Server {
+    /// Publishes the main thread's [`Controls`]. Call this method after each change, and before
+    /// waking any connection.
+    pub(crate) fn publish_controls(&self) {
+        assert!(!self.is_front(), "only the main thread changes users and settings");
+        self.shared.controls.send_modify(|controls| {
+            *controls = Controls {
+                users: self.users(),
+                users_version: self.users_version.get(),
+                pause: self.pause.get(),
+                is_draining: self.draining.get(),
+                lets_go: self.lets_go.get(),
+                resets: controls.resets,
+            };
+        });
+    }
+
+    /// On a front thread, applies the latest [`Controls`].
+    #[inline]
+    pub(crate) fn follow_controls(&self) {
+        let Thread::Front { changes, controls, .. } = &self.thread else { return };
+        if matches!(changes.borrow().has_changed(), Ok(true)) {
+            let new = changes.borrow_mut().borrow_and_update().clone();
+            self.apply_controls(&mut controls.borrow_mut(), new);
+        }
+    }
+
+    #[cold]
+    fn apply_controls(&self, current: &mut Controls, new: Controls) {
+        self.users_version.set(new.users_version);
+        self.pause.set(new.pause);
+        self.draining.set(new.is_draining);
+        self.lets_go.set(new.lets_go);
+        if new.resets != current.resets {
+            self.counters.clear();
+        }
+        *current = new;
+    }
+
+    /// Hands a front thread's counters over to the main thread.
+    pub(super) fn report_counters(&self) {
+        // Order matters: check for a reset under the lock, so that no count survives the reset.
+        let reported = self.shared.front_counters.lock();
+        self.follow_controls();
+        reported.count_rate(self.env.clock.now(), self.counters.commands.get());
+        reported.take_from(&self.counters);
+    }
+
+    /// Adds the counters that the front threads have reported to the main thread's counters.
+    /// Returns the commands per second of the front threads.
+    pub(crate) fn collect_counters(&self) -> u64 {
+        if self.fronts.borrow().is_empty() {
+            return 0;
+        }
+        let reported = self.shared.front_counters.lock();
+        self.counters.take_from(&reported);
+        reported.commands_per_second(self.env.clock.now())
+    }
+
+    /// Implements CONFIG RESETSTAT for all threads.
+    pub(crate) fn reset_counters(&self) {
+        self.counters.reset(&self.api().status());
+        let reported = self.shared.front_counters.lock();
+        reported.clear();
+        self.shared.controls.send_modify(|controls| controls.resets += 1);
+    }
+}

@@ -1,0 +1,226 @@
+//! Finds each shard's *client node*: the node that receives most of the shard's writes. If that
+//! node leads the shard, the writes need no forwarding.
+//!
+//! Every replica counts the origins of the writes that it applies. A new leader therefore already
+//! knows why it received the leadership, and the nodes exchange no messages about their clients.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::Status;
+use quorate_api::shards::ShardId;
+use quorate_env::Mono;
+
+use super::Machine;
+use super::overview::ClusterOverview;
+
+/// Below this cluster format, a node of an earlier release could undo the transfers.
+const AFFINITY_FORMAT: u64 = 5;
+const SAMPLE_EVERY: Duration = Duration::from_secs(2);
+/// The traffic that makes a node the client node, which keeps a leadership that it already has.
+const KEEP: Threshold = Threshold { percent: 75, writes: 10, samples: 3 };
+/// The traffic that justifies a transfer to the client node.
+const TRANSFER: Threshold = Threshold { percent: 90, writes: 20, samples: 5 };
+/// How long a node remains the client node after its last sample that met [`KEEP`].
+const KEEP_FOR: Duration = Duration::from_secs(20);
+/// The minimum interval between a shard's transfers to a client node. Even if balancing reverses
+/// every transfer, the shard stays below the threshold of the alert `QuorateManyElections`.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(600);
+
+// Nodes sample at different times, and the target must be ready to keep what it receives.
+const _: () = assert!(KEEP.samples + 1 < TRANSFER.samples && KEEP.percent < TRANSFER.percent);
+
+/// The share and number of a shard's writes that one node must receive in consecutive samples.
+struct Threshold {
+    percent: u64,
+    writes: u64,
+    samples: u64,
+}
+
+impl Threshold {
+    fn is_met(&self, writes: u64, total: u64) -> bool {
+        writes >= self.writes && writes * 100 >= total * self.percent
+    }
+}
+
+/// The numbers of consecutive samples in which `node` has met [`KEEP`] and [`TRANSFER`].
+#[derive(Default)]
+struct Streak {
+    node: u64,
+    keep: u64,
+    transfer: u64,
+}
+
+/// Tracks the client node of one shard. Nodes are identified by their member numbers in the shard.
+#[derive(Default)]
+pub(super) struct Affinity {
+    sampled_at: Mono,
+    /// The cumulative write count of each node at `sampled_at`.
+    counts: BTreeMap<u64, u64>,
+    streak: Streak,
+    client_node: Option<u64>,
+    expires_at: Mono,
+    last_leader: u64,
+    next_transfer: Mono,
+}
+
+impl Affinity {
+    /// Records the shard's `leader`, and samples the cumulative write `counts` if a sample is due.
+    fn observe(&mut self, leader: u64, counts: &BTreeMap<u64, u64>, now: Mono) {
+        if now >= self.expires_at {
+            self.client_node = None;
+        }
+        if leader != 0 && leader != self.last_leader {
+            self.last_leader = leader;
+            // All replicas start the interval, because any of them can be a later leader.
+            if self.client_node == Some(leader) {
+                self.postpone_transfer(now);
+            }
+        }
+        if now.since(self.sampled_at) >= SAMPLE_EVERY {
+            self.sample(counts, now);
+        }
+    }
+
+    fn sample(&mut self, counts: &BTreeMap<u64, u64>, now: Mono) {
+        let before = std::mem::replace(&mut self.counts, counts.clone());
+        self.sampled_at = now;
+        let recent = counts.iter().map(|(node, count)| {
+            (count.saturating_sub(before.get(node).copied().unwrap_or(0)), *node)
+        });
+        let total: u64 = recent.clone().map(|(writes, _)| writes).sum();
+        let (writes, node) = recent.max().unwrap_or_default();
+        if !KEEP.is_met(writes, total) {
+            self.streak = Streak::default();
+            return;
+        }
+        if node != self.streak.node {
+            self.streak = Streak { node, ..Streak::default() };
+        }
+        let streak = &mut self.streak;
+        streak.keep += 1;
+        streak.transfer = if TRANSFER.is_met(writes, total) { streak.transfer + 1 } else { 0 };
+        if streak.keep >= KEEP.samples || self.client_node == Some(node) {
+            self.client_node = Some(node);
+            self.expires_at = now + KEEP_FOR;
+        }
+    }
+
+    fn is_transfer_due(&self, now: Mono) -> bool {
+        self.streak.transfer >= TRANSFER.samples && now >= self.next_transfer
+    }
+
+    fn postpone_transfer(&mut self, now: Mono) {
+        self.next_transfer = now + TRANSFER_INTERVAL;
+    }
+}
+
+impl Machine {
+    /// Updates the client node of each local shard.
+    pub(super) fn track_client_nodes(&self, overview: &ClusterOverview) {
+        // With direct routing, clients follow the leaders, so any distribution would be permanent.
+        let is_enabled = overview.root.format >= AFFINITY_FORMAT && !self.root().routes_directly();
+        let now = self.0.env.clock.now();
+        let mut before = self.0.affinities.take();
+        for member in self.members() {
+            let report = member.report();
+            // A node without a replica prefers the leader, and its writes count as the leader's.
+            let is_on_all_nodes = report.status.members.len() >= overview.root.members.len();
+            if is_enabled && report.serves && is_on_all_nodes {
+                let mut affinity = before.remove(&member.shard()).unwrap_or_default();
+                affinity.observe(report.status.leader, &report.write_origins, now);
+                self.0.affinities.borrow_mut().insert(member.shard(), affinity);
+            }
+        }
+    }
+
+    /// Returns the name of the client node of `shard`, unless the member policy prefers leaders in
+    /// another zone. `root` is the status of the root group.
+    pub(super) fn client_node<'a>(&self, root: &'a Status, shard: ShardId) -> Option<&'a str> {
+        let number = self.0.affinities.borrow().get(&shard)?.client_node?;
+        let status = self.member(shard)?.status();
+        let member = status.members.iter().find(|member| member.node == number)?;
+        let node = root.members.iter().find(|node| node.id == member.id)?;
+        let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
+        zone.is_none_or(|zone| *zone == node.zone).then_some(node.id.as_str())
+    }
+
+    /// Returns a shard that this node must now transfer to the shard's client node, and that node.
+    /// Starts the shard's [`TRANSFER_INTERVAL`], whether or not the transfer will succeed.
+    pub(super) fn take_transfer_to_clients<'a>(
+        &self,
+        root: &'a Status,
+        shards: &[super::leader_balance::Shard<'a>],
+    ) -> Option<(ShardId, &'a str)> {
+        let now = self.0.env.clock.now();
+        for led in shards.iter().filter(|shard| shard.leader == root.id) {
+            let Some(to) = self.client_node(root, led.shard) else { continue };
+            let mut affinities = self.0.affinities.borrow_mut();
+            let Some(affinity) = affinities.get_mut(&led.shard) else { continue };
+            if affinity.is_transfer_due(now) && led.successors.contains(&to) {
+                affinity.postpone_transfer(now);
+                tracing::info!(shard = led.shard.0, to, "moving leadership to the clients' node");
+                return Some((led.shard, to));
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets nodes 1 and 2 receive `rates` writes per second for an even number of `seconds`.
+    /// Returns the client node, and whether a transfer is due.
+    fn run(
+        affinity: &mut Affinity,
+        leader: u64,
+        rates: [u64; 2],
+        seconds: u64,
+    ) -> (Option<u64>, bool) {
+        let mut counts = affinity.counts.clone();
+        let start = affinity.sampled_at;
+        for second in 1..=seconds {
+            for (node, rate) in (1..).zip(rates) {
+                *counts.entry(node).or_default() += rate;
+            }
+            affinity.observe(leader, &counts, start + Duration::from_secs(second));
+        }
+        (affinity.client_node, affinity.is_transfer_due(affinity.sampled_at))
+    }
+
+    #[test]
+    fn a_transfer_needs_more_traffic_than_keeping_the_leadership() {
+        for (rates, seconds, expected) in [
+            ([10, 90], 10, (Some(2), true)),
+            ([10, 90], 8, (Some(2), false)),
+            ([11, 89], 60, (Some(2), false)),
+            ([0, 9], 60, (Some(2), false)),
+            ([0, 1000], 4, (None, false)),
+            ([26, 74], 60, (None, false)),
+            ([0, 4], 60, (None, false)),
+        ] {
+            let outcome = run(&mut Affinity::default(), 1, rates, seconds);
+            assert_eq!(outcome, expected, "{rates:?} for {seconds} s");
+        }
+    }
+
+    #[test]
+    fn the_client_node_outlasts_a_short_pause() {
+        let affinity = &mut Affinity::default();
+        run(affinity, 2, [0, 100], 10);
+        assert_eq!(run(affinity, 2, [0, 0], 16).0, Some(2));
+        run(affinity, 2, [0, 100], 2);
+        assert_eq!(run(affinity, 2, [50, 50], 18).0, Some(2));
+        assert_eq!(run(affinity, 2, [50, 50], 2).0, None);
+    }
+
+    #[test]
+    fn a_replica_that_has_seen_a_transfer_waits_ten_minutes_with_the_next() {
+        let affinity = &mut Affinity::default();
+        assert_eq!(run(affinity, 1, [0, 100], 10), (Some(2), true));
+        assert_eq!(run(affinity, 2, [100, 0], 600), (Some(1), false));
+        assert_eq!(run(affinity, 2, [100, 0], 2), (Some(1), true));
+    }
+}

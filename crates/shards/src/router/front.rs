@@ -1,0 +1,221 @@
+//! The router of a front thread (`docs/decisions/0083`).
+//!
+//! Such a router has its own upstreams, and follows splits and moves like another node's router.
+//! The [`Machine`] stays on the main thread, which publishes a [`View`] of the machine and opens
+//! upstreams on request. The root group is one more upstream, for scripts without keys.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use quorate_api::prefix::PrefixSet;
+use quorate_api::shards::ShardId;
+use quorate_api::versioned::first;
+use quorate_api::{Consistency, Error, Session};
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+use quorate_node::shards::Layout;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::exchange::Exchange;
+use super::group::RootServices;
+use super::session::RoutedSession;
+use super::shard_access::{Connecting, Host, Local, ShardAccess};
+use super::shared::{NodeWide, RECHECK_INTERVAL, Shared};
+use super::{Clients, relay, remote};
+use crate::Machine;
+
+/// Work that a front thread delegates to the main thread.
+type Job = Box<dyn FnOnce(&Host) + Send>;
+
+/// A copy of the machine's state. An outdated copy is safe, because a shard rejects requests for
+/// data that the shard no longer owns.
+struct View {
+    layout: Option<Arc<Layout>>,
+    members: Vec<(ShardId, Local)>,
+    caches: Arc<PrefixSet>,
+}
+
+impl View {
+    fn of(host: &Host) -> Self {
+        let shards = host.machine.members().into_iter().map(|member| member.shard());
+        let members = shards.map(|shard| (shard, host.local(shard))).collect();
+        Self { layout: host.layout(), members, caches: host.machine.root().caches() }
+    }
+
+    fn has_same_routes(&self, other: &Self) -> bool {
+        let version = |view: &Self| view.layout.as_ref().map(|layout| layout.version);
+        version(self) == version(other) && self.members == other.members
+    }
+}
+
+/// A front thread's access to the main thread.
+#[derive(Clone)]
+pub struct MainThread {
+    env: Env,
+    view: watch::Receiver<View>,
+    /// A sender, because a router needs the channel to stay open after the node has stopped.
+    route_changes: watch::Sender<()>,
+    /// Holds at most a few jobs for each shard, and the large values to free.
+    jobs: mpsc::UnboundedSender<Job>,
+    node_wide: NodeWide,
+    request_timeout: Duration,
+    consistency: Consistency,
+}
+
+impl std::fmt::Debug for MainThread {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("MainThread")
+    }
+}
+
+impl MainThread {
+    /// Returns a handle for front threads, and the task that serves them on the calling thread. The
+    /// layout of `machine` must have at least one shard.
+    pub fn new(clients: &Clients, machine: Machine) -> (Self, Task) {
+        let env = clients.shared.env.clone();
+        let host = Host { env: env.clone(), machine };
+        let (published, view) = watch::channel(View::of(&host));
+        let route_changes = watch::Sender::new(());
+        let route_changed = route_changes.clone();
+        let (jobs, mut received) = mpsc::unbounded_channel::<Job>();
+        let serving = async move {
+            let mut changes = host.changes();
+            loop {
+                let job = async {
+                    match received.recv().await {
+                        Some(job) => job(&host),
+                        None => std::future::pending().await,
+                    }
+                };
+                // The channel stays open as long as the machine exists.
+                let change = async { drop(changes.changed().await) };
+                first(first(job, change), host.env.clock.sleep(RECHECK_INTERVAL)).await;
+                let previous = published.send_replace(View::of(&host));
+                if !previous.has_same_routes(&published.borrow()) {
+                    route_changed.send_replace(());
+                }
+            }
+        };
+        let routes = &clients.shared.table.borrow().routes;
+        let main_thread = Self {
+            env,
+            view,
+            route_changes,
+            jobs,
+            node_wide: routes.node_wide.clone(),
+            request_timeout: routes.request_timeout,
+            consistency: routes.consistency,
+        };
+        (main_thread, Box::pin(serving))
+    }
+
+    /// Resolves when the main thread has dropped the task that serves this handle.
+    pub async fn stopped(&self) {
+        self.jobs.closed().await;
+    }
+
+    /// Runs `job` on the main thread, and then refreshes the view. Drops `job` if the node has
+    /// stopped.
+    fn run(&self, job: impl FnOnce(&Host) + Send + 'static) {
+        drop(self.jobs.send(Box::new(job)));
+    }
+}
+
+impl ShardAccess for MainThread {
+    fn layout(&self) -> Option<Arc<Layout>> {
+        self.view.borrow().layout.clone()
+    }
+
+    fn is_loading(&self) -> bool {
+        false
+    }
+
+    fn changes(&self) -> watch::Receiver<()> {
+        self.route_changes.subscribe()
+    }
+
+    fn local(&self, shard: ShardId) -> Local {
+        let view = self.view.borrow();
+        view.members.iter().find(|(id, _)| *id == shard).map_or(Local::None, |(_, local)| *local)
+    }
+
+    fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
+        self.run(move |host| match shard {
+            ShardId::ROOT => relay::start_here(&host.env, host.machine.root().clone(), exchange),
+            _ if host.local(shard) == Local::Serving => host.relay(shard, exchange),
+            // The view was outdated. The router retries the requests that it has queued.
+            _ => exchange.end(),
+        });
+    }
+
+    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
+        let (sender, link) = oneshot::channel();
+        self.run(move |host| {
+            let machine = host.machine.clone();
+            host.env.tasks.spawn(Box::pin(async move {
+                // The send fails only if the front thread has stopped.
+                drop(sender.send(remote::connect_for_front(&machine, shard, unread_bytes).await));
+            }));
+        });
+        let env = self.env.clone();
+        Box::pin(async move {
+            let start =
+                link.await.map_err(|_| Error::not_applied("this node is shutting down"))??;
+            Ok(start(&env))
+        })
+    }
+}
+
+impl RootServices for MainThread {
+    fn request_timeout(&self) -> Duration {
+        self.request_timeout
+    }
+
+    fn consistency(&self) -> Consistency {
+        self.consistency
+    }
+
+    fn caches(&self) -> Arc<PrefixSet> {
+        Arc::clone(&self.view.borrow().caches)
+    }
+
+    fn free(&self, garbage: Box<dyn Send>) {
+        self.run(move |host| host.machine.root().free(garbage));
+    }
+}
+
+/// Routes the data commands of one front thread.
+pub struct FrontRouter {
+    shared: Rc<Shared>,
+    main_thread: Rc<MainThread>,
+}
+
+impl std::fmt::Debug for FrontRouter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FrontRouter")
+    }
+}
+
+impl FrontRouter {
+    /// Starts a router on the calling thread.
+    pub fn start(main_thread: MainThread) -> Self {
+        let main_thread = Rc::new(main_thread);
+        let MainThread { env, node_wide, .. } = &*main_thread;
+        let shared = Shared::for_front(env, Rc::<MainThread>::clone(&main_thread), node_wide);
+        shared.start(Rc::<MainThread>::clone(&main_thread));
+        Self { shared, main_thread }
+    }
+
+    /// Opens a client session. The session must not track keys, or change users, functions or
+    /// settings.
+    pub fn open(&self) -> Box<dyn Session> {
+        Box::new(RoutedSession::open(&self.shared))
+    }
+
+    /// Frees a large value on a worker thread.
+    pub fn free(&self, garbage: Box<dyn Send>) {
+        self.main_thread.free(garbage);
+    }
+}
