@@ -1,10 +1,9 @@
-/* Valgrind makes a node slow, so the node gets a slow clock. Otherwise its ticks would be most of the count. */
+/* Valgrind makes a node slow, so the node gets a slow clock. Otherwise its ticks would be most of the count.
+   Compile with -DFACTOR=N for a clock that is N times slower. */
 #define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
-
-enum { FACTOR = 400 };
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
   int result = syscall(SYS_clock_gettime, clock, time);

@@ -1,22 +1,29 @@
 // The benchmark's job queue: BullMQ's producers and workers in one process.
 //
-// Usage: load.js producers|backlog PORT JOBS WORKERS CONCURRENCY
+// Usage: load.js producers|backlog PORT JOBS WORKERS CONCURRENCY [--queue=NAME] [--tls-ca=FILE]
 // Prints a line when it is ready, and starts when it reads one. Then it prints the seconds for all
 // jobs, and the seconds for each. Any error ends the process, since BullMQ would retry in silence.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { parseArgs } from "node:util";
 import { Queue, Worker } from "bullmq";
 
 /** A lost job would otherwise keep the benchmark waiting for ever. */
 const SILENCE_MS_MAX = 30_000;
 const BULK = 500;
 
-const isBacklog = process.argv[2] === "backlog";
-const [port, jobs, workers, concurrency] = process.argv.slice(3).map(Number);
-const connection = { host: "127.0.0.1", port };
+const { positionals, values: flags } = parseArgs({
+  allowPositionals: true,
+  options: { queue: { type: "string" }, "tls-ca": { type: "string" } },
+});
+const isBacklog = positionals[0] === "backlog";
+const [port, jobs, workers, concurrency] = positionals.slice(1).map(Number);
+const tls = flags["tls-ca"] ? { ca: readFileSync(flags["tls-ca"]) } : undefined;
+const connection = { host: "127.0.0.1", port, tls };
 // A run that failed has left jobs in its queue.
-const name = `jobs-${process.pid}`;
+const name = flags.queue ?? `jobs-${process.pid}`;
 const watchdog = setTimeout(() => fail(new Error("no job is completed")), SILENCE_MS_MAX);
 
 /** The jobs that are not completed. @type {Map<number, {began: number, done: () => void}>} */

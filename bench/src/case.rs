@@ -287,9 +287,10 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     }
     if flags.peers {
         let with_lease = [PEERS, &[Contender::leader(Kind::Quorate3Lease)]].concat();
-        add(Work::Set, PEERS, PEER_CELLS, PEER_CELLS);
+        let with_waitaof = [PEERS, &[Contender::leader(Kind::Valkey3Waitaof)]].concat();
+        add(Work::Set, &with_waitaof, PEER_CELLS, PEER_CELLS);
         add(Work::Get, &with_lease, PEER_CELLS, PEER_CELLS);
-        add(Work::Limit, PEERS, PEER_CELLS, PEER_CELLS);
+        add(Work::Limit, &with_waitaof, PEER_CELLS, PEER_CELLS);
     }
     if flags.jobs {
         // A lone job shows what distance costs.

@@ -22,6 +22,7 @@ Measures Quorate beside Redis, Valkey and etcd. See bench/README.md.
   engines           the memory engine and the disk engine instead; engines --help says how
   import            quorate import beside redis-server loading a file; import --help says how
   life              both engines under a steady mix of commands; life --help says how
+  remote            clusters that you run on other machines; remote --help says how
   shards            nodes with 1 to 8 shards and without; shards --help says how
   threads           nodes with and without --io-threads; threads --help says how
   versioned         three nodes beside three of etcd, over gRPC; versioned --help says how";

@@ -5,6 +5,7 @@ pub(crate) mod etcd;
 pub(crate) mod quorate;
 mod redis;
 mod relay;
+pub(crate) mod valkey_cluster;
 
 use std::path::Path;
 use std::thread;
@@ -28,6 +29,8 @@ pub(crate) enum Kind {
     Redis3,
     Valkey1,
     Valkey3,
+    /// Clients wait with WAITAOF until the primary and one of its two replicas have fsynced.
+    Valkey3Waitaof,
     Quorate1,
     Quorate3,
     Quorate3Lease,
@@ -59,6 +62,7 @@ impl Kind {
             Self::Redis3 => "redis, 2 replicas",
             Self::Valkey1 => "valkey, appendfsync always",
             Self::Valkey3 => "valkey, 2 replicas",
+            Self::Valkey3Waitaof => "valkey, 2 replicas, WAITAOF",
             Self::Quorate3Apart => "quorate, 3 nodes, 2 ms apart",
             Self::Quorate1 => "quorate, 1 node",
             Self::Quorate3 => "quorate, 3 nodes",
@@ -82,6 +86,7 @@ impl Kind {
             | Self::Etcd1 => 1,
             Self::Redis3
             | Self::Valkey3
+            | Self::Valkey3Waitaof
             | Self::Quorate3
             | Self::Quorate3Apart
             | Self::Quorate3Lease
@@ -106,9 +111,12 @@ impl Kind {
 
     pub(crate) fn dialect(self) -> Option<Dialect> {
         match self {
-            Self::RedisNone | Self::RedisAlways | Self::Redis3 | Self::Valkey1 | Self::Valkey3 => {
-                None
-            }
+            Self::RedisNone
+            | Self::RedisAlways
+            | Self::Redis3
+            | Self::Valkey1
+            | Self::Valkey3
+            | Self::Valkey3Waitaof => None,
             Self::Quorate1
             | Self::Quorate3Apart
             | Self::Quorate3
@@ -158,7 +166,7 @@ impl Fleet {
             Kind::RedisAlways | Kind::Redis3 => {
                 redis::start("redis-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
             }
-            Kind::Valkey1 | Kind::Valkey3 => {
+            Kind::Valkey1 | Kind::Valkey3 | Kind::Valkey3Waitaof => {
                 redis::start("valkey-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
             }
             Kind::Quorate3Apart => quorate::start_apart(tools, dir, kind.nodes()),

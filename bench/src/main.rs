@@ -1,5 +1,5 @@
-//! Benchmarks Quorate against Redis, Valkey and etcd in a single run on one host. `bench/README.md`
-//! describes the method.
+//! Benchmarks Quorate against Redis, Valkey and etcd in a single run. `bench/README.md` describes
+//! the method.
 
 mod archive;
 mod case;
@@ -23,7 +23,9 @@ mod pairs;
 mod place;
 mod random;
 mod redis_benchmark;
+mod remote;
 mod resp;
+mod resp_load;
 mod round;
 mod sample;
 mod shards;
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
         Some("import") => Some(import::run(std::env::args().skip(2))),
         Some("life") => Some(life::run(std::env::args().skip(2))),
+        Some("remote") => Some(remote::run(std::env::args().skip(2))),
         Some("shards") => Some(shards::run(std::env::args().skip(2))),
         Some("threads") => Some(threads::run(std::env::args().skip(2))),
         Some("stalls") => Some(stalls::run(std::env::args().skip(2))),

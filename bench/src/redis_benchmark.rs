@@ -47,10 +47,11 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
                        if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end \
                        return count <= tonumber(ARGV[1]) and 1 or 0";
 
-/// The command for redis-benchmark. It replaces `__rand_int__` by a random number below the number
-/// of keys.
-fn command(load: Load) -> Result<Vec<String>, Fault> {
-    const RANDOM: &str = "__rand_int__";
+/// redis-benchmark replaces this text with a random number below the number of keys.
+pub(crate) const RANDOM: &str = "__rand_int__";
+
+/// The command for redis-benchmark.
+pub(crate) fn command(load: Load) -> Result<Vec<String>, Fault> {
     let line = match load.work {
         Work::Set => return Ok(vec!["-t".to_owned(), "set".to_owned()]),
         Work::Hset => format!("HSET hash:{RANDOM} field value"),

@@ -8,13 +8,14 @@ use crate::case::{Case, Contender, Work};
 use crate::counters;
 use crate::fault::{Context, Fault};
 use crate::flags::Flags;
-use crate::fleet::{Fleet, Stable};
+use crate::fleet::{Fleet, Kind, Stable};
 use crate::get_load;
 use crate::http_load;
 use crate::jobs;
 use crate::large;
 use crate::meter;
 use crate::redis_benchmark::{self, Load, Seen};
+use crate::resp_load;
 use crate::sample::Sample;
 use crate::tools::Tools;
 
@@ -204,6 +205,7 @@ fn drive(load: Load, fleet: &Fleet) -> Result<Seen, Fault> {
         (Work::HttpPut | Work::HttpGet, Some(dialect)) => http_load::run(load, dialect),
         (Work::HttpPut | Work::HttpGet, None) => Err(Fault::new("speaks no HTTP")),
         (Work::GetTls, _) => get_load::run(load),
+        _ if fleet.kind == Kind::Valkey3Waitaof => resp_load::run_with_waitaof(load),
         _ => redis_benchmark::run(load),
     }
 }

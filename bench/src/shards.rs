@@ -1,19 +1,24 @@
 //! Runs the `shards` benchmark, which compares the CPU time per SET of each kind of thread in
-//! clusters with 1 to 8 shards and in an unsharded cluster.
+//! clusters with 1 to 8 shards, in an unsharded cluster, and in Valkey Cluster.
 
 use std::time::Duration;
 
 use crate::case::Work;
 use crate::fault::Fault;
 use crate::fleet::Node;
+use crate::fleet::valkey_cluster::{self, ValkeyCluster};
 use crate::meter;
 use crate::pairs::{self, Options};
 use crate::place::Place;
-use crate::redis_benchmark::{self, Load};
+use crate::redis_benchmark::{self, Load, Seen};
+use crate::resp_load::connection::Credentials;
+use crate::resp_load::{Request, Run};
 use crate::sample::median;
+use crate::tools;
 
 const ABOUT: &str = "Sends SET to three nodes without shards, and to three with 1, 2, 4 and 8, in turns:\n\
-                     from 50 connections per shard, without and with pipelines, and from a single one.";
+                     from 50 connections per shard, without and with pipelines, and from a single one.\n\
+                     If valkey-server is installed, also to Valkey Cluster with as many primaries.";
 
 /// The first cluster has no shards, and the others are compared with it.
 const SHARDS: [usize; 5] = [0, 1, 2, 4, 8];
@@ -30,10 +35,9 @@ const SPREADING: Duration = Duration::from_secs(6);
 /// cluster.
 #[derive(Clone, Copy, Default)]
 struct Figures {
-    /// Without shards this is the loop, and with them it routes.
+    /// Without shards this is the loop, and with shards the main thread or a front thread.
     first_thread: f64,
     shard_thread: f64,
-    io_thread: f64,
     all: f64,
     per_second: f64,
 }
@@ -43,22 +47,32 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     let place = Place::new(options.dir.as_deref())?;
     let mut clusters = Vec::new();
     for shards in SHARDS.map(|shards| shards.to_string()) {
+        // With shards, `--io-threads` sets the number of front threads.
         let flags = ["--shards", &shards, "--io-threads", "2"];
         let flags = if shards == "0" { &[][..] } else { &flags };
         clusters.push(options.start(&place.subdirectory(&shards)?, flags)?);
+    }
+    let mut peers = Vec::new();
+    if let Err(fault) = tools::present("valkey-server", "valkey-server") {
+        eprintln!("Valkey Cluster is not measured: {fault}");
+    } else {
+        for &primaries in &SHARDS[1..] {
+            let dir = place.subdirectory(&format!("valkey-{primaries}"))?;
+            peers.push(valkey_cluster::start(&dir, primaries, options.requests)?);
+        }
     }
     std::thread::sleep(SPREADING);
     for (pipeline, times) in [(1, 1), (16, 4)] {
         println!("SET from 50 connections per shard, {pipeline} at a time\n");
         let connections = |shards: usize| 50 * shards.max(1);
         let requests = options.requests * times;
-        let [busiest, all] = compare(&options, &clusters, connections, pipeline, requests)?;
+        let [busiest, all] = compare(&options, &clusters, &peers, connections, pipeline, requests)?;
         pairs::judge("the busiest thread of four shards", busiest, TARGET_OF_THREAD);
         pairs::judge("all threads of four shards", all, TARGET_OF_ALL);
         println!();
     }
     println!("SET from one connection, 1 at a time\n");
-    compare(&options, &clusters, |_| 1, 1, options.requests.div_ceil(100))?;
+    compare(&options, &clusters, &peers, |_| 1, 1, options.requests.div_ceil(100))?;
     Ok(())
 }
 
@@ -66,56 +80,78 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
 fn compare(
     options: &Options,
     clusters: &[Vec<Node>],
+    peers: &[ValkeyCluster],
     connections: impl Fn(usize) -> usize,
     pipeline: usize,
     requests: u64,
 ) -> Result<[f64; 2], Fault> {
     let mut runs = SHARDS.map(|_| Vec::new());
+    let mut peer_runs = vec![Vec::new(); peers.len()];
     for _ in 0..options.runs {
+        let mut peers = peers.iter().zip(&mut peer_runs);
         for ((shards, nodes), runs) in SHARDS.into_iter().zip(clusters).zip(&mut runs) {
             let (port, connections) = (pairs::leader(nodes)?.port, connections(shards));
             let (work, keys) = (Work::Set, options.requests);
             let load = Load { work, port, connections, pipeline, requests, keys, is_tls: false };
-            runs.push(measure(nodes, load)?);
+            runs.push(measure(nodes, requests, || redis_benchmark::run(load))?);
+            if shards > 0
+                && let Some((peer, runs)) = peers.next()
+            {
+                let (set, credentials) = (Request::set(None), Credentials::default());
+                let drive = || Run::of(load).measure(&set, &peer.partitions, &credentials);
+                runs.push(measure(&peer.nodes, requests, drive)?);
+            }
         }
     }
-    println!("| shards | a shard's thread | the router | an I/O thread | all threads | rate |");
-    println!("| ---: | ---: | ---: | ---: | ---: | ---: |");
+    println!("| shards | a shard's thread | a router | all threads | rate |");
+    println!("| ---: | ---: | ---: | ---: | ---: |");
     let [without, with @ ..] = &runs;
     let plain = |of: fn(&Figures) -> f64| median(without.iter().map(of)).unwrap_or_default();
     let (of_loop, all, rate) =
         (plain(|it| it.first_thread), plain(|it| it.all), plain(|it| it.per_second));
-    println!("| none | the loop: {of_loop:.1} us | | | {all:.1} us | {rate:.0} |");
+    println!("| none | the loop: {of_loop:.1} us | | {all:.1} us | {rate:.0} |");
     let mut judged = [0.0; 2];
     for (shards, runs) in SHARDS.into_iter().skip(1).zip(with) {
-        let ratio = |of: fn(&Figures, &Figures) -> f64| {
-            median(runs.iter().zip(without).map(|(it, plain)| of(it, plain))).unwrap_or_default()
-        };
+        let ratio = |of| paired_ratio(runs, without, of);
         let shard = ratio(|it, plain| it.shard_thread / plain.first_thread);
         let router = ratio(|it, plain| it.first_thread / plain.first_thread);
-        let io = ratio(|it, plain| it.io_thread / plain.first_thread);
         let all = ratio(|it, plain| it.all / plain.all);
         let rate = ratio(|it, plain| it.per_second / plain.per_second);
-        println!("| {shards} | {shard:.2} | {router:.2} | {io:.2} | {all:.2} | {rate:.2} |");
+        println!("| {shards} | {shard:.2} | {router:.2} | {all:.2} | {rate:.2} |");
         if shards == JUDGED {
-            judged = [shard.max(router).max(io), all];
+            judged = [shard.max(router), all];
         }
+    }
+    for (primaries, runs) in SHARDS.into_iter().skip(1).zip(&peer_runs) {
+        let primary = paired_ratio(runs, without, |it, plain| it.first_thread / plain.first_thread);
+        let all = paired_ratio(runs, without, |it, plain| it.all / plain.all);
+        let rate = paired_ratio(runs, without, |it, plain| it.per_second / plain.per_second);
+        println!("| Valkey Cluster, {primaries} | {primary:.2} | | {all:.2} | {rate:.2} |");
     }
     Ok(judged)
 }
 
-fn measure(nodes: &[Node], load: Load) -> Result<Figures, Fault> {
+/// The median ratio between a run and the unsharded run of the same round.
+fn paired_ratio(runs: &[Figures], without: &[Figures], of: fn(&Figures, &Figures) -> f64) -> f64 {
+    median(runs.iter().zip(without).map(|(it, plain)| of(it, plain))).unwrap_or_default()
+}
+
+fn measure(
+    nodes: &[Node],
+    requests: u64,
+    drive: impl FnOnce() -> Result<Seen, Fault>,
+) -> Result<Figures, Fault> {
     let pids = nodes.iter().map(|node| node.server.pid());
     let before = pids.clone().map(meter::read).collect::<Result<Vec<_>, _>>()?;
-    let per_second = redis_benchmark::run(load)?.ops_per_second;
-    let micros = |cpu: Duration| cpu.as_secs_f64() * 1e6 / load.requests as f64;
+    let per_second = drive()?.ops_per_second;
+    let micros = |cpu: Duration| cpu.as_secs_f64() * 1e6 / requests as f64;
     let mut figures = Figures { per_second, ..Figures::default() };
     for (pid, before) in pids.zip(before) {
         let after = meter::read(pid)?;
         let raise = |most: &mut f64, cpu| *most = most.max(micros(cpu));
         raise(&mut figures.first_thread, after.of_main_thread_since(&before, pid));
+        raise(&mut figures.first_thread, after.of_busiest_since(&before, pid, "front"));
         raise(&mut figures.shard_thread, after.of_busiest_since(&before, pid, "shard"));
-        raise(&mut figures.io_thread, after.of_busiest_since(&before, pid, "io"));
         figures.all += micros(after.since(&before));
     }
     Ok(figures)

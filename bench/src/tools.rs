@@ -55,7 +55,7 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
 }
 
 /// Prints its version, because the `PATH` decides which one is measured.
-fn present(program: &str, package: &str) -> Result<(), Fault> {
+pub(crate) fn present(program: &str, package: &str) -> Result<(), Fault> {
     match Command::new(program).arg("--version").output() {
         Ok(said) => {
             let version = String::from_utf8_lossy(&said.stdout);

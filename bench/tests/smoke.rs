@@ -19,13 +19,26 @@ fn quorate() -> PathBuf {
     root.join("target/debug/quorate")
 }
 
+/// Appends the directory of `QUORATE_TEST_VALKEY_SERVER` to the `PATH` of `program`.
+fn with_valkey(program: &str) -> Command {
+    let mut path = std::env::var_os("PATH").unwrap_or_default();
+    let valkey = std::env::var_os("QUORATE_TEST_VALKEY_SERVER").map(PathBuf::from);
+    if let Some(dir) = valkey.as_deref().and_then(Path::parent) {
+        path.push(":");
+        path.push(dir);
+    }
+    let mut command = Command::new(program);
+    command.env("PATH", path);
+    command
+}
+
 fn bench(args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-bench"));
+    let mut command = with_valkey(env!("CARGO_BIN_EXE_quorate-bench"));
     command.args(args).output().expect("run the benchmark")
 }
 
 fn is_there(program: &str) -> bool {
-    Command::new(program).arg("--version").output().is_ok()
+    with_valkey(program).arg("--version").output().is_ok()
 }
 
 #[test]
@@ -86,6 +99,8 @@ fn replicas_and_members_that_are_apart_are_measured() {
     let is_lease = |line: &&str| line.starts_with("| GET") && line.contains("lease, leader");
     let leases = table.lines().filter(is_lease).filter(|row| !row.ends_with("- |"));
     assert_eq!(leases.count(), 3, "{table}\n{said}");
+    let waiting = table.lines().filter(|row| row.contains("WAITAOF") && !row.ends_with("- |"));
+    assert_eq!(waiting.count(), 6, "{table}\n{said}");
 }
 
 #[test]
@@ -210,4 +225,33 @@ fn the_threads_of_shards_are_found_and_measured() {
     assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     let row = said.lines().find(|line| line.starts_with("| 8 |")).expect("a row");
     assert!(!row.contains(" 0.00 "), "{said}");
+    if is_there("valkey-server") {
+        assert_eq!(said.matches("| Valkey Cluster, ").count(), 12, "{said}");
+    }
+}
+
+#[test]
+fn clusters_in_network_namespaces_are_compared_and_keep_their_keys() {
+    // The PID namespace ends all servers when the script exits.
+    let isolated = || {
+        let mut command = with_valkey("unshare");
+        command.args([
+            "--map-root-user",
+            "--net",
+            "--mount",
+            "--pid",
+            "--kill-child",
+            "--mount-proc",
+        ]);
+        command
+    };
+    let probe = isolated().args(["ip", "link", "add", "type", "veth"]).output();
+    if !probe.is_ok_and(|it| it.status.success()) || !is_there("valkey-server") {
+        eprintln!("skipped: there are no network namespaces or no valkey-server");
+        return;
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/remote");
+    let status =
+        isolated().args([script, env!("CARGO_BIN_EXE_quorate-bench")]).arg(quorate()).status();
+    assert!(status.expect("run the script").success());
 }

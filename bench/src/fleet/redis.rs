@@ -23,18 +23,9 @@ pub(super) fn start(
     let ports: [u16; 3] = free_ports()?;
     let mut nodes = Vec::new();
     for &port in ports.iter().take(count) {
-        let home = dir.join(port.to_string());
-        std::fs::create_dir(&home).context("create a data directory")?;
         let primary = (!nodes.is_empty()).then(|| format!("--replicaof 127.0.0.1 {}", ports[0]));
-        let flags = format!(
-            "--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {persistence} {}",
-            primary.unwrap_or_default()
-        );
-        let words = [program, "--save", ""].into_iter().chain(flags.split_whitespace());
-        let command: Vec<_> = words.map(str::to_owned).collect();
-        let mut node = Node { server: Server::start(&command, &home)?, port };
-        wait_until(&mut node, program, |port| ask(port, &["PING"]).is_ok())?;
-        nodes.push(node);
+        let flags = format!("{persistence} {}", primary.unwrap_or_default());
+        nodes.push(start_one(program, dir, port, &flags)?);
     }
     // Replicas that had not caught up would cost nothing.
     if let [primary, _, ..] = nodes.as_mut_slice() {
@@ -46,6 +37,17 @@ pub(super) fn start(
     Ok(nodes)
 }
 
-fn ask(port: u16, commands: &[&str]) -> Result<String, Fault> {
+pub(super) fn start_one(program: &str, dir: &Path, port: u16, flags: &str) -> Result<Node, Fault> {
+    let home = dir.join(port.to_string());
+    std::fs::create_dir(&home).context("create a data directory")?;
+    let flags = format!("--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {flags}");
+    let words = [program, "--save", ""].into_iter().chain(flags.split_whitespace());
+    let command: Vec<_> = words.map(str::to_owned).collect();
+    let mut node = Node { server: Server::start(&command, &home)?, port };
+    wait_until(&mut node, program, |port| ask(port, &["PING"]).is_ok())?;
+    Ok(node)
+}
+
+pub(super) fn ask(port: u16, commands: &[&str]) -> Result<String, Fault> {
     Connection::open(port)?.ask(&Vec::from_iter(commands.iter().map(|&it| it.to_owned())))
 }
