@@ -81,14 +81,13 @@ impl Member {
         let reporter = Reporter { state: state_sender, wakeup };
         let (jobs, job_receiver) = mpsc::unbounded_channel();
         let tasks = Arc::new(ShardTasks::new(Arc::clone(&env.tasks), lanes, shard));
-        let span = tasks.span();
         let stop = tasks.stop_signal();
         let thread_reporter = reporter.clone();
         let cancellable = stop.cancellable();
-        let shard_env = Env { tasks, ..env.clone() };
+        let shard_env = Env { tasks: Arc::<ShardTasks>::clone(&tasks), ..env.clone() };
         let main = move || -> Task {
             let running = run_member(shard_env, config, job_receiver, thread_reporter);
-            cancellable(Box::pin(tracing::Instrument::instrument(running, span)))
+            cancellable(tasks.with_log_context(Box::pin(running)))
         };
         if let Err(error) = env.tasks.spawn_thread(&format!("shard-{shard}"), Box::new(main)) {
             reporter.report_exit(format!("its thread can't be started: {error}"), false);

@@ -5,8 +5,9 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Waker;
+use std::thread::{self, ThreadId};
 
 use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
@@ -55,6 +56,10 @@ pub(super) struct ShardTasks {
     lanes: SharedLanes,
     shard: ShardId,
     span: Span,
+    /// The thread that started the member. An environment without threads runs the member there.
+    parent_thread: ThreadId,
+    /// The member's dedicated thread, on which `span` is always entered.
+    own_thread: Arc<OnceLock<ThreadId>>,
     stop: StopSignal,
 }
 
@@ -106,14 +111,37 @@ impl ShardTasks {
     pub(super) fn new(inner: Arc<dyn Tasks>, lanes: SharedLanes, shard: ShardId) -> Self {
         // The span has the error level, so that log lines include the shard ID at every log level.
         let span = tracing::error_span!(parent: None, "shard", shard = shard.0);
-        Self { inner, lanes, shard, span, stop: StopSignal::default() }
+        Self {
+            inner,
+            lanes,
+            shard,
+            span,
+            parent_thread: thread::current().id(),
+            own_thread: Arc::default(),
+            stop: StopSignal::default(),
+        }
+    }
+
+    /// Adds the log context to the member's first task. A dedicated thread enters the span only
+    /// once, because entering the span for every poll takes a lock that all shards share.
+    pub(super) fn with_log_context(&self, main: Task) -> Task {
+        let span = self.span();
+        let current = thread::current().id();
+        if current == self.parent_thread {
+            return Box::pin(main.instrument(span));
+        }
+        self.own_thread.get_or_init(|| current);
+        Box::pin(async move {
+            let _entered = span.entered();
+            main.await;
+        })
     }
 
     pub(super) fn stop_signal(&self) -> StopSignal {
         self.stop.clone()
     }
 
-    pub(super) fn span(&self) -> Span {
+    fn span(&self) -> Span {
         self.span.clone()
     }
 
@@ -141,7 +169,12 @@ impl ShardTasks {
 
 impl Tasks for ShardTasks {
     fn spawn(&self, task: Task) {
-        self.inner.spawn(Box::pin(self.stop.cancellable()(task).instrument(self.span())));
+        let task = self.stop.cancellable()(task);
+        if self.own_thread.get() == Some(&thread::current().id()) {
+            self.inner.spawn(task);
+        } else {
+            self.inner.spawn(Box::pin(task.instrument(self.span())));
+        }
     }
 
     fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> io::Result<()> {
