@@ -51,8 +51,16 @@ impl Machine {
         let answer = member.ask(|node| async move { node.kept_bytes().await });
         let machine = self.clone();
         self.0.env.tasks.spawn(Box::pin(async move {
-            // A sample fails if the member closes or can't read its data. The next one retries.
-            let bytes = answer.await.and_then(Result::ok);
+            // There is no answer if the member has closed.
+            let bytes = answer.await.transpose().unwrap_or_else(|error| {
+                tracing::warn!(
+                    shard = shard.0,
+                    %error,
+                    "cannot estimate the size of the non-evictable keys; placement uses the \
+                     previous estimate until a retry succeeds"
+                );
+                None
+            });
             let ended_at = machine.0.env.clock.now();
             let pause = PAUSE_MIN.max(ended_at.since(started_at) * PAUSE_FACTOR);
             let mut sizes = machine.0.kept_sizes.borrow_mut();
