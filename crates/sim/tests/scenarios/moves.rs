@@ -206,10 +206,18 @@ fn repeat(sim: &mut Sim, number: usize, words: &[&str]) -> Rc<Cell<i64>> {
 #[test]
 fn a_wait_for_one_replica_is_not_held_up_by_a_member_that_leaves_its_machine() {
     let mut sim = placed(1, &[4, 5, 6], |_, _| ());
+    // Fixed latencies, because the simulated network otherwise delays some messages by 200 ms.
+    let latency = Duration::from_micros(500);
+    for one in 1..=6 {
+        for other in 1..one {
+            sim.world.wire().set_distance(sim.host(one), sim.host(other), latency);
+        }
+    }
     let longest = [1, 2, 3].map(|number| {
         let addr = sim.cluster.addresses()[number - 1].clone();
         let longest = Rc::new(Cell::new(None::<Duration>));
         let (client, noted) = (sim.world.add_host("a careful client"), Rc::clone(&longest));
+        sim.world.wire().set_distance(client, sim.host(number as u64), latency);
         sim.world.start(client, move |env| -> Task {
             Box::pin(async move {
                 let mut connection = Connection::open(&env, &addr).await;
@@ -227,7 +235,7 @@ fn a_wait_for_one_replica_is_not_held_up_by_a_member_that_leaves_its_machine() {
     assert_eq!(balance(&mut sim, "BALANCE"), 6);
     until(&mut sim, "they have moved", |sim| (1..=3).all(|it| directories(sim, it).len() == 2));
     let longest = longest.map(|it| it.get().unwrap());
-    assert!(longest.iter().all(|it| *it < Duration::from_millis(200)), "{longest:?}");
+    assert!(longest.iter().all(|it| *it < Duration::from_millis(100)), "{longest:?}");
 }
 
 /// Removes n4 under its clients. They must get the replies to all that it has executed.
