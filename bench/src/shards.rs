@@ -17,11 +17,14 @@ use crate::sample::median;
 use crate::tools;
 
 const ABOUT: &str = "Sends SET to three nodes without shards, and to three with 1, 2, 4 and 8, in turns:\n\
-                     from 50 connections per shard, without and with pipelines, and from a single one.\n\
+                     from 50 connections, without and with pipelines, and from a single one.\n\
                      If valkey-server is installed, also to Valkey Cluster with as many primaries.";
 
 /// The first cluster has no shards, and the others are compared with it.
 const SHARDS: [usize; 5] = [0, 1, 2, 4, 8];
+/// The same for every cluster. A connection moves to a front thread only after 64 commands, so
+/// hundreds of connections would spend much of a run on the main thread.
+const CONNECTIONS: usize = 50;
 /// The targets are for so many shards.
 const JUDGED: usize = 4;
 /// A thread may take so much of the CPU that the leader's loop takes without shards.
@@ -47,8 +50,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     let place = Place::new(options.dir.as_deref())?;
     let mut clusters = Vec::new();
     for shards in SHARDS.map(|shards| shards.to_string()) {
-        // With shards, `--io-threads` sets the number of front threads.
-        let flags = ["--shards", &shards, "--io-threads", "2"];
+        let flags = ["--shards", &shards, "--front-threads", "4"];
         let flags = if shards == "0" { &[][..] } else { &flags };
         clusters.push(options.start(&place.subdirectory(&shards)?, flags)?);
     }
@@ -63,16 +65,15 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     }
     std::thread::sleep(SPREADING);
     for (pipeline, times) in [(1, 1), (16, 4)] {
-        println!("SET from 50 connections per shard, {pipeline} at a time\n");
-        let connections = |shards: usize| 50 * shards.max(1);
+        println!("SET from {CONNECTIONS} connections, {pipeline} at a time\n");
         let requests = options.requests * times;
-        let [busiest, all] = compare(&options, &clusters, &peers, connections, pipeline, requests)?;
+        let [busiest, all] = compare(&options, &clusters, &peers, CONNECTIONS, pipeline, requests)?;
         pairs::judge("the busiest thread of four shards", busiest, TARGET_OF_THREAD);
         pairs::judge("all threads of four shards", all, TARGET_OF_ALL);
         println!();
     }
     println!("SET from one connection, 1 at a time\n");
-    compare(&options, &clusters, &peers, |_| 1, 1, options.requests.div_ceil(100))?;
+    compare(&options, &clusters, &peers, 1, 1, options.requests.div_ceil(100))?;
     Ok(())
 }
 
@@ -81,7 +82,7 @@ fn compare(
     options: &Options,
     clusters: &[Vec<Node>],
     peers: &[ValkeyCluster],
-    connections: impl Fn(usize) -> usize,
+    connections: usize,
     pipeline: usize,
     requests: u64,
 ) -> Result<[f64; 2], Fault> {
@@ -90,7 +91,7 @@ fn compare(
     for _ in 0..options.runs {
         let mut peers = peers.iter().zip(&mut peer_runs);
         for ((shards, nodes), runs) in SHARDS.into_iter().zip(clusters).zip(&mut runs) {
-            let (port, connections) = (pairs::leader(nodes)?.port, connections(shards));
+            let port = pairs::leader(nodes)?.port;
             let (work, keys) = (Work::Set, options.requests);
             let load = Load { work, port, connections, pipeline, requests, keys, is_tls: false };
             runs.push(measure(nodes, requests, || redis_benchmark::run(load))?);
