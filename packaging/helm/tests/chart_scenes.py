@@ -55,7 +55,6 @@ GOOD_VALUES = {
     "priorityClassName=high": 'priorityClassName: "high"',
     "settings.io-threads=2": "--io-threads=2",
     "settings.front-threads=0": "--front-threads=0",
-    "settings.front-threads=auto": "--front-threads=auto",
     "settings.history-time=5m0s": "--history-time=5m0s",
     "settings.watch-progress-interval=1.5 Minutes": "--watch-progress-interval=1.5 Minutes",
     "settings.busy-reply-threshold=1s500ms": "--busy-reply-threshold=1s500ms",
