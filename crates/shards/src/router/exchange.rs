@@ -271,7 +271,9 @@ impl Gathered {
                 wakers.extend(exchange.lock().release_gathered());
             }
             last.update_and_wake(|state| {
-                if !state.is_member_closed {
+                // Only a relay that is woken now may take over the wakers. Any other relay may not
+                // have started yet, or may itself depend on one of these relays to wake it.
+                if !state.is_member_closed && state.relay_waker.is_some() {
                     state.other_relays.append(&mut wakers);
                 }
                 state.release_gathered()
@@ -396,5 +398,29 @@ impl Drop for Reservation {
         if signal.is_paused.swap(false, Ordering::SeqCst) {
             signal.wake_by_ref();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_release_does_not_depend_on_a_relay_that_it_cannot_wake() {
+        let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
+        let woken = Arc::new(Woken::default());
+        sleeping.lock().relay_waker = Some(Waker::from(Arc::clone(&woken)));
+        let exchanges = [&sleeping, &starting].map(|it| (Some(ShardId(1)), Arc::clone(it)));
+        Gathered { exchanges: exchanges.to_vec() }.release();
+        assert!(woken.0.load(Ordering::Relaxed));
     }
 }
