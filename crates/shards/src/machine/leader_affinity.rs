@@ -74,7 +74,7 @@ impl Affinity {
             self.last_leader = leader;
             // All replicas start the interval, because any of them can be a later leader.
             if self.client_node == Some(leader) {
-                self.postpone_transfer(now);
+                self.next_transfer = now + TRANSFER_INTERVAL;
             }
         }
         if now.since(self.sampled_at) >= SAMPLE_EVERY {
@@ -109,10 +109,6 @@ impl Affinity {
     fn is_transfer_due(&self, now: Mono) -> bool {
         self.streak.transfer >= TRANSFER.samples && now >= self.next_transfer
     }
-
-    fn postpone_transfer(&mut self, now: Mono) {
-        self.next_transfer = now + TRANSFER_INTERVAL;
-    }
 }
 
 impl Machine {
@@ -146,8 +142,8 @@ impl Machine {
     }
 
     /// Returns a shard that this node must now transfer to the shard's client node, and that node.
-    /// Starts the shard's [`TRANSFER_INTERVAL`], whether or not the transfer will succeed.
-    pub(super) fn take_transfer_to_clients<'a>(
+    /// The transfer remains due until it succeeds.
+    pub(super) fn next_transfer_to_clients<'a>(
         &self,
         root: &'a Status,
         shards: &[super::leader_balance::Shard<'a>],
@@ -155,10 +151,9 @@ impl Machine {
         let now = self.0.env.clock.now();
         for led in shards.iter().filter(|shard| shard.leader == root.id) {
             let Some(to) = self.client_node(root, led.shard) else { continue };
-            let mut affinities = self.0.affinities.borrow_mut();
-            let Some(affinity) = affinities.get_mut(&led.shard) else { continue };
+            let affinities = self.0.affinities.borrow();
+            let Some(affinity) = affinities.get(&led.shard) else { continue };
             if affinity.is_transfer_due(now) && led.successors.contains(&to) {
-                affinity.postpone_transfer(now);
                 tracing::info!(shard = led.shard.0, to, "moving leadership to the clients' node");
                 return Some((led.shard, to));
             }

@@ -255,7 +255,7 @@ impl Reconciler {
         let zone = root.policy.as_ref().and_then(|policy| policy.lead_in.as_ref());
         let is_in_zone =
             |name: &str| overview.machine(name).is_some_and(|node| Some(&node.zone) == zone);
-        let to_clients = self.machine.take_transfer_to_clients(root, &shards);
+        let to_clients = self.machine.next_transfer_to_clients(root, &shards);
         let for_balance = || leader_balance::next_transfer(&root.id, &shards, is_in_zone);
         let Some((shard, to)) = to_clients.or_else(for_balance) else { return };
         let Some(member) = self.machine.member(shard) else { return };
