@@ -169,7 +169,7 @@ pub(crate) async fn seek(node: Node) {
         (driver.local.env.clone(), driver.local.config.all_seeds())
     };
     if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
-        return check_in_without_table(&node, &env).await;
+        return check_in_without_seeds(&node, &env).await;
     }
     let mut pause = PROBE_INTERVAL_MIN;
     let mut all_are_ours = false;
@@ -206,22 +206,46 @@ pub(crate) async fn seek(node: Node) {
         } else {
             check_in(&node, &addrs).await;
         }
+        // The configured seeds may all be obsolete. A shard gets current seeds from the root group.
+        if node.with(|driver| !driver.local.is_shard() && is_detached(driver)) {
+            let mut members = node.with(reachable_members);
+            members.retain(|addr| !seeds.contains(addr) && !addrs.contains(addr));
+            check_in(&node, &members).await;
+        }
         pause = (pause * 2).min(PROBE_INTERVAL_MAX);
     }
 }
 
-/// Repeats the join request to the saved peers until a leader connects. A node without seeds that
-/// restarts before its first snapshot has no member table, and knows only the node that added it.
-async fn check_in_without_table(node: &Node, env: &Env) {
+/// Repeats the join request through other members whenever no leader is connected. If both this
+/// node and the leader have new addresses, only a third member can reach both.
+async fn check_in_without_seeds(node: &Node, env: &Env) {
     let mut pause = PROBE_INTERVAL_MIN;
-    while node.with(|it| is_detached(it) && it.replica.members().is_empty()) {
+    loop {
         env.clock.sleep(pause).await;
-        if node.with(|driver| driver.replica.stopped().is_some()) {
+        if node.driver.borrow().replica.stopped().is_some() {
             return;
         }
-        check_in(node, &node.with(|driver| driver.local.identity.peers.clone())).await;
+        if !node.with(is_detached) {
+            pause = PROBE_INTERVAL_MIN;
+            continue;
+        }
+        let addrs = node.with(|driver| {
+            // A node that restarts before its first snapshot knows only the node that added it.
+            if driver.replica.members().is_empty() {
+                return driver.local.identity.peers.clone();
+            }
+            reachable_members(driver)
+        });
+        check_in(node, &addrs).await;
         pause = (pause * 2).min(PROBE_INTERVAL_MAX);
     }
+}
+
+/// Returns the peer addresses of the members to which this node is connected.
+fn reachable_members(driver: &mut Driver) -> Vec<String> {
+    let Driver { replica, membership, .. } = driver;
+    let others = membership.addresses.others_in(replica, replica.members()).into_iter();
+    others.filter(|(node, ..)| replica.is_reachable(*node)).map(|(_, _, addr)| addr).collect()
 }
 
 /// Probes the seeds at startup. The probes run concurrently, because a sole member rejects clients

@@ -5,6 +5,7 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
+use crate::healing::order;
 use crate::sim::{Sim, ok};
 
 /// From the second start on, every node listens at another port. The second start gets the
@@ -59,4 +60,35 @@ fn without_an_address_they_do_not_guess() {
     restart_all(&mut sim);
     sim.run_for(std::time::Duration::from_secs(10));
     assert_eq!(sim.leader(), None);
+}
+
+#[test]
+fn a_moved_member_reaches_a_moved_leader_through_a_third_member() {
+    for obsolete_seeds in [vec![], vec!["n2:7102".to_owned()]] {
+        let adjust = move |spec: &NodeSpec, config: &mut Config| {
+            if spec.restarts > 0 {
+                let addr = format!("{}:7101", spec.name);
+                (config.peer_addr, config.client_addr) = (addr.clone(), addr);
+                config.entrance = JoinMode::Wait;
+                config.seeds.clone_from(&obsolete_seeds);
+            }
+        };
+        let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
+        assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
+        sim.stop(1, Kill::Process);
+        sim.stop(2, Kill::Process);
+        sim.start(2);
+        let has_moved = |sim: &Sim, name: &str| {
+            let addr = format!("{name}:7101");
+            sim.status(3).members.iter().any(|member| member.addr == addr)
+        };
+        sim.until("the table has the new address of n2", |sim| has_moved(sim, "n2"));
+        if sim.leader() != Some(2) {
+            assert_eq!(order(&mut sim, "TRANSFER n2"), ok());
+        }
+        sim.until("n2 is the leader", |sim| sim.leader() == Some(2));
+        sim.start(1);
+        sim.until("the table has the new address of n1", |sim| has_moved(sim, "n1"));
+        assert_eq!(sim.ask_at("n1:7101", &[&["GET", "k"]])[0].0, Frame::Bulk("v".to_owned()));
+    }
 }
