@@ -14,3 +14,8 @@ pub use quorate_embed::*;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/use/library.md")]
 struct Guide;
+
+/// Runs the examples of the guide to collections and async streams as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/use/library-collections.md")]
+struct CollectionsGuide;

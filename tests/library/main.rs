@@ -11,6 +11,7 @@
 )]
 
 mod matches;
+mod stream_traits;
 mod v0_1_0;
 mod v0_2_0;
 mod v0_3_0;

@@ -9,7 +9,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::ops::RangeBounds;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -159,6 +161,75 @@ calls! {
     remove_member(name: impl Into<String>) -> ();
     transfer_leadership(to: Option<&str>) -> ();
     set_member_policy(policy: Option<crate::MemberPolicy>) -> ();
+
+    hset(
+            key: impl AsRef<[u8]>,
+            fields: impl IntoIterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>
+        ) -> usize;
+    hsetnx(key: impl AsRef<[u8]>, field: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> bool;
+    hget(key: impl AsRef<[u8]>, field: impl AsRef<[u8]>) -> Option<Bytes>;
+    hmget(
+            key: impl AsRef<[u8]>,
+            fields: impl IntoIterator<Item: AsRef<[u8]>>
+        ) -> Vec<Option<Bytes>>;
+    hgetall(key: impl AsRef<[u8]>) -> BTreeMap<Bytes, Bytes>;
+    hkeys(key: impl AsRef<[u8]>) -> Vec<Bytes>;
+    hvals(key: impl AsRef<[u8]>) -> Vec<Bytes>;
+    hexists(key: impl AsRef<[u8]>, field: impl AsRef<[u8]>) -> bool;
+    hlen(key: impl AsRef<[u8]>) -> usize;
+    hincrby(key: impl AsRef<[u8]>, field: impl AsRef<[u8]>, by: i64) -> i64;
+    hdel(key: impl AsRef<[u8]>, fields: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+
+    lpush(key: impl AsRef<[u8]>, elements: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+    rpush(key: impl AsRef<[u8]>, elements: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+    lpop(key: impl AsRef<[u8]>) -> Option<Bytes>;
+    rpop(key: impl AsRef<[u8]>) -> Option<Bytes>;
+    blpop(
+            keys: impl IntoIterator<Item: AsRef<[u8]>>,
+            timeout: Option<Duration>
+        ) -> Option<(Bytes, Bytes)>;
+    brpop(
+            keys: impl IntoIterator<Item: AsRef<[u8]>>,
+            timeout: Option<Duration>
+        ) -> Option<(Bytes, Bytes)>;
+    llen(key: impl AsRef<[u8]>) -> usize;
+    lindex(key: impl AsRef<[u8]>, index: i64) -> Option<Bytes>;
+    lrange(key: impl AsRef<[u8]>, start: i64, stop: i64) -> Vec<Bytes>;
+    lset(key: impl AsRef<[u8]>, index: i64, element: impl AsRef<[u8]>) -> ();
+    lrem(key: impl AsRef<[u8]>, count: i64, element: impl AsRef<[u8]>) -> usize;
+    ltrim(key: impl AsRef<[u8]>, start: i64, stop: i64) -> ();
+
+    sadd(key: impl AsRef<[u8]>, members: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+    srem(key: impl AsRef<[u8]>, members: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+    spop(key: impl AsRef<[u8]>) -> Option<Bytes>;
+    sismember(key: impl AsRef<[u8]>, member: impl AsRef<[u8]>) -> bool;
+    scard(key: impl AsRef<[u8]>) -> usize;
+    smembers(key: impl AsRef<[u8]>) -> BTreeSet<Bytes>;
+    sinter(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> BTreeSet<Bytes>;
+    sunion(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> BTreeSet<Bytes>;
+    sdiff(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> BTreeSet<Bytes>;
+
+    zadd(
+            key: impl AsRef<[u8]>,
+            members: impl IntoIterator<Item = (impl AsRef<[u8]>, f64)>
+        ) -> usize;
+    zincrby(key: impl AsRef<[u8]>, member: impl AsRef<[u8]>, by: f64) -> f64;
+    zscore(key: impl AsRef<[u8]>, member: impl AsRef<[u8]>) -> Option<f64>;
+    zrank(key: impl AsRef<[u8]>, member: impl AsRef<[u8]>) -> Option<usize>;
+    zrevrank(key: impl AsRef<[u8]>, member: impl AsRef<[u8]>) -> Option<usize>;
+    zcard(key: impl AsRef<[u8]>) -> usize;
+    zcount(key: impl AsRef<[u8]>, scores: impl RangeBounds<f64>) -> usize;
+    zrange(key: impl AsRef<[u8]>, start: i64, stop: i64) -> Vec<(Bytes, f64)>;
+    zrevrange(key: impl AsRef<[u8]>, start: i64, stop: i64) -> Vec<(Bytes, f64)>;
+    zrangebyscore(
+            key: impl AsRef<[u8]>,
+            scores: impl RangeBounds<f64>,
+            limit: Option<usize>
+        ) -> Vec<(Bytes, f64)>;
+    zpopmin(key: impl AsRef<[u8]>, count: usize) -> Vec<(Bytes, f64)>;
+    zpopmax(key: impl AsRef<[u8]>, count: usize) -> Vec<(Bytes, f64)>;
+    zrem(key: impl AsRef<[u8]>, members: impl IntoIterator<Item: AsRef<[u8]>>) -> usize;
+    zremrangebyscore(key: impl AsRef<[u8]>, scores: impl RangeBounds<f64>) -> usize;
 }
 
 impl Store {
