@@ -4,6 +4,7 @@ mod archive;
 pub(crate) mod coverage;
 mod encrypted;
 mod faults;
+mod role;
 mod s3;
 mod unreliable;
 mod usable;

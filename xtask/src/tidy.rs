@@ -17,6 +17,7 @@ mod names;
 mod outside;
 mod pointers;
 mod ratchet;
+mod roles;
 mod titles;
 mod tree;
 mod unrun;
@@ -46,6 +47,7 @@ const RULES: &[Rule] = &[
     whitespace::check,
     columns::check,
     outside::check,
+    roles::check,
     flags::check,
     words::check,
     pointers::check,

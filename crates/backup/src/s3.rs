@@ -15,6 +15,7 @@ use std::sync::Arc;
 use rusty_s3::Method;
 
 use self::client::{Client, has_size};
+pub use self::credentials::RoleSource;
 use self::exchange::{Request, text_of};
 pub use self::options::{Options, Variables};
 pub use self::settings::{Encryption, Location, Settings, Style, endpoint, region};

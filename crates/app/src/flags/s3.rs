@@ -39,7 +39,7 @@ pub(crate) const S3: Family = Family {
              ~/.aws/credentials, or contain the output of `aws configure export-credentials` or \
              `aws sts`. The file is reread for each request. Default: the variables \
              AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the files in \
-             ~/.aws. Quorate does not fetch credentials for the IAM role of an instance or pod.",
+             ~/.aws. To use an IAM role instead, set --s3-role-source.",
         ),
         Flag::value(
             "s3-profile",
@@ -47,6 +47,15 @@ pub(crate) const S3: Family = Family {
             "The profile to use in the AWS credentials and config files. Default: AWS_PROFILE if \
              set, otherwise `default`.",
         ),
+        Flag::value(
+            "s3-role-source",
+            "SOURCE",
+            "Access S3 with the IAM role of this machine. The source is `instance` for EC2, \
+             `container` for ECS and EKS Pod Identity, `web-identity` for IRSA, or `auto` to \
+             select one from the environment. --s3-credentials-file and --s3-profile take \
+             precedence. Default: no role is used, and no metadata service is contacted.",
+        )
+        .offer(Offer::OneOf(&["auto", "web-identity", "container", "instance"])),
         Flag::value(
             "s3-sse",
             "ALGORITHM",

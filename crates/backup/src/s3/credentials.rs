@@ -1,7 +1,9 @@
 //! Finds the credentials that sign S3 requests. Credentials come from environment variables, an AWS
-//! profile or the profile's `credential_process`; Quorate never fetches them over the network.
+//! profile, the profile's `credential_process`, or an IAM role.
 
+mod cache;
 mod process;
+mod role;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,9 +12,12 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use jiff::Timestamp;
 use rusty_s3::Credentials as Keys;
 
-use self::process::Cached;
+use self::cache::Cached;
+use self::role::Role;
+pub use self::role::RoleSource;
 use super::profile::{self, DEFAULT, Section, Sections};
 
 /// The settings with which AWS's tools fetch credentials from other servers, besides `role_arn`.
@@ -109,8 +114,8 @@ impl Profile {
             let file = sections.iter().find(|(_, section)| section.raw(setting).is_some());
             file.map(|(Loaded { path, .. }, _)| {
                 format!(
-                    "the profile {name} in {path} has {setting}, but Quorate does not fetch \
-                     credentials over the network. Use another profile with the line: \
+                    "the profile {name} in {path} has {setting}, which Quorate does not support \
+                     in a profile. Use another profile with the line: \
                      credential_process = env AWS_PROFILE={name} aws configure export-credentials"
                 )
             })
@@ -150,8 +155,7 @@ impl Profile {
                      of `aws configure export-credentials`";
         } else if self.name == DEFAULT {
             text += "; set s3-credentials-file, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. \
-                     To use the IAM role of an instance or a pod, configure a profile with \
-                     credential_process";
+                     To use the IAM role of an instance, task or pod, set s3-role-source to auto";
         }
         text
     }
@@ -168,6 +172,7 @@ pub(super) struct Credentials(Source);
 enum Source {
     /// Its files are read for each request, so that keys can be renewed without a restart.
     Profile(Arc<Profile>, Arc<Cached>),
+    Role(Arc<Role>),
     Fixed(Keys),
 }
 
@@ -182,6 +187,14 @@ impl Credentials {
     pub(super) fn of_profile(profile: Profile) -> Result<Self, String> {
         profile.find()?;
         Ok(Self(Source::Profile(Arc::new(profile), Arc::default())))
+    }
+
+    pub(super) fn of_role(
+        source: RoleSource,
+        bucket_region: &str,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
+        Ok(Self(Source::Role(Arc::new(Role::new(source, bucket_region, variable)?))))
     }
 
     /// Those in the usual variables; `None` if there is no access key.
@@ -203,22 +216,27 @@ impl Credentials {
             Source::Fixed(keys) => Ok(keys.clone()),
             Source::Profile(profile, cached) => match profile.find()? {
                 Found::Keys(keys) => Ok(keys),
-                Found::Program(command) => cached.keys(&command).map_err(|why| {
-                    format!("the credential_process of the profile {} {why}", profile.name)
+                Found::Program(command) => cached.keys(&command, Timestamp::now, || {
+                    process::fetch(&command).map_err(|why| {
+                        format!("the credential_process of the profile {} {why}", profile.name)
+                    })
                 }),
             },
+            Source::Role(role) => role.keys(Timestamp::now),
         }
     }
 
     /// True if later keys may be other ones.
     pub(super) fn is_renewable(&self) -> bool {
-        matches!(self.0, Source::Profile(..))
+        matches!(self.0, Source::Profile(..) | Source::Role(_))
     }
 
-    /// The server has refused the keys, so a program is asked again.
+    /// The server has refused the keys, so a program or a role's provider is asked again.
     pub(super) fn forget(&self) {
-        if let Source::Profile(_, cached) = &self.0 {
-            cached.forget();
+        match &self.0 {
+            Source::Profile(_, cached) => cached.forget(),
+            Source::Role(role) => role.forget(),
+            Source::Fixed(_) => {}
         }
     }
 }

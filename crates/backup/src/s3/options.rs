@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use url::Url;
 
-use super::credentials::{Credentials, Loaded, Origin, Profile};
+use super::credentials::{Credentials, Loaded, Origin, Profile, RoleSource};
 use super::profile::{DEFAULT, unquoted};
 use super::settings::{Encryption, Settings, Style, endpoint, region};
 
@@ -27,6 +27,8 @@ pub struct Options {
     pub credentials_file: Option<PathBuf>,
     /// The profile to use instead of `AWS_PROFILE`.
     pub profile: Option<String>,
+    /// The provider of an IAM role's credentials. With `None`, no provider is ever contacted.
+    pub role_source: Option<RoleSource>,
     /// What new objects ask the server for.
     pub encryption: Encryption,
 }
@@ -97,8 +99,14 @@ impl Options {
         let bundle = bundle.filter(|_| endpoint.as_ref().is_none_or(|url| url.scheme() == "https"));
         let ca = self.ca.or(bundle.map(|(path, _)| expanded(&path, &variable)));
         let is_chosen = self.credentials_file.is_some() || self.profile.is_some();
-        let fixed = if is_chosen { Ok(None) } else { Credentials::in_variables(variables) };
-        let credentials = fixed.transpose().unwrap_or_else(|| Credentials::of_profile(profile));
+        let credentials = if is_chosen {
+            Credentials::of_profile(profile)
+        } else if let Some(source) = self.role_source {
+            Credentials::of_role(source, &region, &variable)
+        } else {
+            let fixed = Credentials::in_variables(variables).transpose();
+            fixed.unwrap_or_else(|| Credentials::of_profile(profile))
+        };
         let credentials =
             credentials.map_err(|why| format!("access to S3 needs credentials: {why}"))?;
         let (style, encryption) = (self.style.or(style), self.encryption);
@@ -128,7 +136,7 @@ impl Options {
     }
 }
 
-fn expanded(path: &str, variable: Variables<'_>) -> PathBuf {
+pub(super) fn expanded(path: &str, variable: Variables<'_>) -> PathBuf {
     let in_home = path.strip_prefix("~/").zip(variable("HOME"));
     in_home.map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
 }

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
+use quorate_backup::s3::{self, Bucket, Encryption, Location, RoleSource, Style};
 use quorate_backup::{Destination, Directory, Encrypted, File, Name, all_backups_among};
 use quorate_offline::backup::Contents;
 
@@ -16,6 +16,12 @@ use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 
 const STYLES: [(&str, Style); 2] = [("path", Style::Path), ("virtual-host", Style::VirtualHost)];
+const ROLE_SOURCES: [(&str, RoleSource); 4] = [
+    ("auto", RoleSource::Auto),
+    ("web-identity", RoleSource::WebIdentity),
+    ("container", RoleSource::Container),
+    ("instance", RoleSource::Instance),
+];
 
 const TWO_FORMS: &str = "specify a path on this machine, such as /mnt/backups, or \
                          s3://BUCKET/PREFIX. To use a remote directory, mount it first. If the \
@@ -43,6 +49,10 @@ pub(super) fn style(layers: &Layers) -> Result<Option<Style>, Failure> {
     layers.parse("s3-url-style", |text| settings::choice(text, &STYLES))
 }
 
+pub(super) fn role_source(layers: &Layers) -> Result<Option<RoleSource>, Failure> {
+    layers.parse("s3-role-source", |text| settings::choice(text, &ROLE_SOURCES))
+}
+
 pub(super) fn encryption(layers: &Layers) -> Result<Encryption, Failure> {
     let words = Vec::from_iter(Encryption::ALGORITHMS.iter().map(|name| (*name, *name)));
     let algorithm = layers.parse("s3-sse", |text| settings::choice(text, &words))?;
@@ -59,6 +69,7 @@ pub(super) fn bucket(layers: &Layers, location: Location) -> Result<Bucket, Fail
         ca: layers.parse("s3-ca", path::resolve)?.map(PathBuf::from),
         credentials_file: layers.parse("s3-credentials-file", path::resolve)?.map(PathBuf::from),
         profile: layers.get("s3-profile").map(|given| given.text.to_owned()),
+        role_source: role_source(layers)?,
         encryption: encryption(layers)?,
     };
     let named = location.to_string();

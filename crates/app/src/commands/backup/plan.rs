@@ -23,6 +23,7 @@ const PERIODS: std::ops::RangeInclusive<u64> = 0..=10_000;
 pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     // A typo must not wait until there is a bucket.
     place::style(layers)?;
+    place::role_source(layers)?;
     place::encryption(layers)?;
     encryption::keys(layers)?;
     let Some(place) = Place::of(layers, "backup-to")? else {
@@ -161,6 +162,7 @@ mod tests {
             (&[("backup-key-file", "AGE-SECRET-KEY-1hunter2")], "name of a file"),
             (&[dir, ("backup-key-file", "/no/such")], "No such file"),
             (&[dir, ("backup-key-file", "/dev/null")], "has no key"),
+            (&[("s3-role-source", "ec2")], "container or instance"),
             (&[s3, ("s3-region", "a/b")], "eu-west-1"),
             (&[s3, ("s3-credentials-file", "/no/such")], "No such file"),
         ] {

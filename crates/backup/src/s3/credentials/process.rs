@@ -1,63 +1,25 @@
-//! Runs the `credential_process` of an AWS profile, and caches the printed credentials until they
-//! expire.
+//! Runs the `credential_process` of an AWS profile, and parses the credentials that it prints.
 //!
 //! Errors contain neither the command line nor the output, because both can contain secrets. The
 //! program inherits Quorate's standard error.
 
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, TryRecvError};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use jiff::{SignedDuration, Timestamp};
-use rusty_s3::Credentials as Keys;
-
+use super::cache::Issued;
 use crate::s3::profile::{self, DEFAULT, Sections};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(10);
-/// Keys are renewed this long before they expire, or after half of their time if that is later.
-const MARGIN: SignedDuration = SignedDuration::from_mins(5);
 
-struct Printed {
-    command: String,
-    keys: Keys,
-    /// `None` if they do not expire.
-    renewed_at: Option<Timestamp>,
-}
-
-/// What the program has printed last.
-#[derive(Default)]
-pub(super) struct Cached(Mutex<Option<Printed>>);
-
-impl Cached {
-    fn printed(&self) -> MutexGuard<'_, Option<Printed>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+/// An error continues a sentence about the program.
+pub(super) fn fetch(command: &str) -> Result<Issued, String> {
+    let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
+    if output.get("Version").is_some_and(|version| version != "1") {
+        return Err("prints an unsupported Version; only Version 1 is supported".to_owned());
     }
-
-    pub(super) fn forget(&self) {
-        *self.printed() = None;
-    }
-
-    /// An error continues a sentence about the program.
-    pub(super) fn keys(&self, command: &str) -> Result<Keys, String> {
-        let (mut printed, now) = (self.printed(), Timestamp::now());
-        let is_fresh = |it: &&Printed| it.renewed_at.is_none_or(|at| now < at);
-        if let Some(printed) = printed.as_ref().filter(is_fresh).filter(|it| it.command == command)
-        {
-            return Ok(printed.keys.clone());
-        }
-        let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
-        if output.get("Version").is_some_and(|version| version != "1") {
-            return Err("prints an unsupported Version; only Version 1 is supported".to_owned());
-        }
-        let keys = super::keys_in(&output)?.ok_or("prints no AccessKeyId and SecretAccessKey")?;
-        // With a time in an unknown form, the keys serve until the server refuses them.
-        let expires = output.get("Expiration").and_then(|text| text.parse::<Timestamp>().ok());
-        let renewed_at = expires.map(|at| at - MARGIN.min(at.duration_since(now) / 2));
-        *printed = Some(Printed { command: command.to_owned(), keys: keys.clone(), renewed_at });
-        Ok(keys)
-    }
+    Issued::of(&output)?.ok_or_else(|| "prints no AccessKeyId and SecretAccessKey".to_owned())
 }
 
 /// Ends the program however its run ends.
