@@ -29,6 +29,9 @@ zoneLabel: ""
 # A Secret with the keys `password` and `cluster-secret`. Default: the chart generates one.
 existingSecret: ""
 
+# An existing service account for the pods, such as one with an IAM role for backups. Default: the namespace's default account.
+serviceAccountName: ""
+
 tls:
   # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If set, clients must use TLS.
   existingSecret: ""
@@ -39,6 +42,8 @@ backup:
   to: ""
   # A Secret whose key `credentials` contains S3 credentials in the format of ~/.aws/credentials.
   existingSecret: ""
+  # Use an IAM role instead of those credentials: container (EKS Pod Identity), web-identity (IRSA), instance (EC2) or auto.
+  roleSource: ""
   # The profile to use from the credentials file. Default: the profile named `default`.
   profile: ""
   # A Secret whose key `key` contains an encryption key from `quorate backup keygen`. Default: backups are not encrypted.

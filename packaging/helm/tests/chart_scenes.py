@@ -39,6 +39,10 @@ BAD_VALUES = {
     "storage.size=8GB": "size",
     "backup.to=/data/backups": "backup",
     "backup.to=s3://bucket": "needs backup.existingSecret",
+    "backup.roleSource=irsa": "roleSource",
+    "backup.to=s3://bucket,backup.roleSource=auto,backup.privateCa=true": "privateCa needs backup.existingSecret",
+    "backup.to=s3://bucket,backup.roleSource=auto,backup.profile=a": "selects stored credentials",
+    "serviceAccountName=Backups": "serviceAccountName",
     "backup.every=hourly": "every",
     "backup.every=0s": "every",
     "backup.maxAge=1M": "maxAge",
@@ -54,7 +58,7 @@ GOOD_VALUES = {
     "fullnameOverride=store": "serviceName: store-headless",
     "priorityClassName=high": 'priorityClassName: "high"',
     "settings.io-threads=2": "--io-threads=2",
-    "settings.front-threads=0": "--front-threads=0",
+    "settings.front-threads=auto": "--front-threads=auto",
     "settings.history-time=5m0s": "--history-time=5m0s",
     "settings.watch-progress-interval=1.5 Minutes": "--watch-progress-interval=1.5 Minutes",
     "settings.busy-reply-threshold=1s500ms": "--busy-reply-threshold=1s500ms",
@@ -173,6 +177,14 @@ def lint(api: ControlPlane) -> None:
         api.helm("template", "kv", CHART, image, f"--set={value}", refusal=refusal)
     rendered = api.helm("template", "kv", CHART, image, f"--set={','.join(GOOD_VALUES)}")
     assert all(text in rendered for text in GOOD_VALUES.values()), rendered
+    assert "--front-threads=0" in api.helm("template", "kv", CHART, image, "--set=settings.front-threads=0")
+    # These values are only rendered: no pod runs with a role.
+    role = "--set=serviceAccountName=backups,backup.to=s3://bucket,backup.roleSource=container"
+    rendered = api.helm("template", "kv", CHART, image, role)
+    assert 'serviceAccountName: "backups"' in rendered and "QUORATE_S3_ROLE_SOURCE" in rendered, rendered
+    assert "name: s3" not in rendered and "CREDENTIALS_FILE" not in rendered, rendered
+    rendered = api.helm("template", "kv", CHART, image, role, "--set=backup.existingSecret=ca,backup.privateCa=true")
+    assert "key: ca.crt" in rendered and "key: credentials" not in rendered and "CREDENTIALS_FILE" not in rendered, rendered
 
 
 def bootstrap(release: Release) -> None:

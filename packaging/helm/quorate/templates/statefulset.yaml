@@ -2,6 +2,15 @@
 {{- $name := include "quorate.name" . -}}
 {{- $tls := .Values.tls.existingSecret -}}
 {{- $backup := .Values.backup | default dict -}}
+{{- if $backup.to -}}
+{{- if not (or $backup.existingSecret $backup.roleSource) -}}
+{{- fail "backup.to needs backup.existingSecret (a Secret with the key `credentials`) or backup.roleSource (to use an IAM role)" -}}
+{{- end -}}
+{{- if and $backup.roleSource $backup.profile -}}
+{{- fail "backup.profile selects stored credentials: remove it to use backup.roleSource" -}}
+{{- end -}}
+{{- end -}}
+{{- $hasS3Secret := and $backup.to (or $backup.privateCa (not $backup.roleSource)) -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) }}
   template:
     metadata:
@@ -15,6 +24,10 @@
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- /* EKS injects a separate token for the account's IAM role. */}}
       automountServiceAccountToken: false
       # The variables for a Service called quorate-something would look like settings.
       enableServiceLinks: false
@@ -104,13 +117,15 @@
               value: /etc/quorate/backup-key/key
             {{- end }}
             {{- if $backup.to }}
+            {{- if not $backup.roleSource }}
             - name: QUORATE_S3_CREDENTIALS_FILE
               value: /etc/quorate/s3/credentials
+            {{- end }}
             {{- if $backup.privateCa }}
             - name: QUORATE_S3_CA
               value: /etc/quorate/s3/ca.crt
             {{- end }}
-            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_KEEP_DAILY" $backup.keepDaily "BACKUP_KEEP_WEEKLY" $backup.keepWeekly "BACKUP_KEEP_BEFORE_LOSS" $backup.keepBeforeLoss "BACKUP_MAX_AGE" $backup.maxAge "ARCHIVE_EVERY" $backup.archiveEvery "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
+            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_KEEP_DAILY" $backup.keepDaily "BACKUP_KEEP_WEEKLY" $backup.keepWeekly "BACKUP_KEEP_BEFORE_LOSS" $backup.keepBeforeLoss "BACKUP_MAX_AGE" $backup.maxAge "ARCHIVE_EVERY" $backup.archiveEvery "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle "S3_PROFILE" $backup.profile "S3_ROLE_SOURCE" $backup.roleSource "S3_SSE" $backup.sse "S3_SSE_KMS_KEY_ID" $backup.sseKmsKeyId }}
             {{- with $value }}
             - name: QUORATE_{{ $variable }}
               value: {{ quote . }}
@@ -164,7 +179,7 @@
             {{- if $backup.keySecret }}
             - { name: backup-key, mountPath: /etc/quorate/backup-key, readOnly: true }
             {{- end }}
-            {{- if $backup.to }}
+            {{- if $hasS3Secret }}
             - { name: s3, mountPath: /etc/quorate/s3, readOnly: true }
             {{- end }}
       # With `items`, a missing key is an event of the pod. Mode 288 is 0440: the node warns of secrets that everybody can read.
@@ -197,13 +212,15 @@
             items:
               - { key: key, path: key }
         {{- end }}
-        {{- if $backup.to }}
+        {{- if $hasS3Secret }}
         - name: s3
           secret:
-            secretName: {{ required "backup.to needs backup.existingSecret: a Secret with the key `credentials`" $backup.existingSecret | quote }}
+            secretName: {{ required "backup.privateCa needs backup.existingSecret: a Secret with the key `ca.crt`" $backup.existingSecret | quote }}
             defaultMode: 288
             items:
+              {{- if not $backup.roleSource }}
               - { key: credentials, path: credentials }
+              {{- end }}
               {{- if $backup.privateCa }}
               - { key: ca.crt, path: ca.crt }
               {{- end }}
