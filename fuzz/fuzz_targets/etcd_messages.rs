@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
+use quorate_api::versioned::TxnLimits;
 use quorate_etcd::Format;
 use quorate_etcd::frame::Deframer;
 use quorate_etcd::messages::{
@@ -43,8 +44,9 @@ fuzz_target!(|input: &[u8]| {
     let Some((step, bytes)) = input.split_first() else { return };
     assert_eq!(messages(bytes, usize::from(*step)), messages(bytes, bytes.len()));
     let bytes = Bytes::copy_from_slice(bytes);
-    Format::Protobuf.decode_txn(bytes.clone()).iter().for_each(survives::<TxnRequest>);
-    Format::Json.decode_txn(bytes.clone()).iter().for_each(survives::<TxnRequest>);
+    let limits = TxnLimits::DEFAULT;
+    Format::Protobuf.decode_txn(bytes.clone(), limits).iter().for_each(survives::<TxnRequest>);
+    Format::Json.decode_txn(bytes.clone(), limits).iter().for_each(survives::<TxnRequest>);
     for format in [Format::Protobuf, Format::Json] {
         read::<WatchRequest>(format, &bytes);
         read::<WatchResponse>(format, &bytes);

@@ -10,6 +10,7 @@ from .wire import DEADLINE_SECONDS, Call, Grpc, fields, message, readable
 
 TOO_MANY = "too many operations|at most 128|nested"
 TOO_LARGE = "too large|larger than|exceeds|more than|at most|but the limit is"
+LONGEST_TXN = [f"--max-txn-ops={stated.TXN_RAISED.size}"]
 LEASES = itertools.count(1)
 # What a key of a lease counts besides its name and its value.
 LEASE_KEY_BYTES = 512
@@ -89,6 +90,21 @@ def many_puts_and_deletions_of_long_keys(t: Trial, size: int) -> None:
     keys = names(size, 8 * KIB)
     t.front().txn(nested([Put(key) if at % 2 else Delete(key) for at, key in enumerate(keys)], size))
     assert t.front().txn(Txn([Get(keys[1])])) == [b"v"]
+
+
+@stated.TXN_RAISED.case(TOO_MANY, flags=LONGEST_TXN)
+def many_operations_with_the_highest_setting(t: Trial, size: int) -> None:
+    t.front().txn(Txn([Put(key) for key in names(size)]))
+    assert t.front().txn(Txn([Get(key) for key in names(size)])) == [b"v"] * size
+
+
+@stated.TXN_RAISED.case(TOO_MANY, [RESP, GRPC], flags=LONGEST_TXN)
+def many_nested_puts_after_many_deletions(t: Trial, size: int) -> None:
+    """Both the validation and the writer look for each put among the deletions."""
+    old, new = names(size - 2 * (size // 3)), names(size // 3, first=size)
+    t.front().txn(Txn([Put(key) for key in old]))
+    t.front().txn(Txn([*(Delete(key) for key in old), *(Txn([Put(key)]) for key in new)]))
+    assert t.front().txn(Txn([Get(new[-1])])) == [b"v"]
 
 
 # Far beyond the limit, the parser of JSON refuses first.

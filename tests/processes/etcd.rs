@@ -4,6 +4,7 @@
 mod calls;
 mod etcdctl;
 mod gateway;
+mod lagging;
 mod limits;
 mod locks;
 mod operators;

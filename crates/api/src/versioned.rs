@@ -20,6 +20,7 @@ mod response;
 mod spell;
 #[cfg(test)]
 mod tests;
+mod txn_limits;
 pub mod watch;
 
 pub use client::{Client, Failure, Notices, first};
@@ -37,6 +38,7 @@ pub use response::{
     LeaseResponse, LeaseTimeToLiveResponse, OpResponse, PutResponse, RangeResponse, Response,
     TxnResponse,
 };
+pub use txn_limits::{LONG_TXN_FORMAT, TxnLimits};
 
 use crate::command::{self, CommandId};
 use crate::{Consistency, OwnedArgs, OwnedCall, Reply};

@@ -33,6 +33,7 @@ pub(crate) fn server(
             false => node.secret.keys_for("quorate etcd token 1"),
         },
         consistency: node.consistency,
+        txn_limits: http.txn_limits,
         http_port,
         audit: http.audit.clone(),
         shutdown: http.shutdown.clone(),

@@ -79,7 +79,7 @@ impl Drop for Call {
 
 impl Call {
     /// Admits a call, before any of its messages is read.
-    pub(crate) fn begin(
+    pub(crate) async fn begin(
         server: &Rc<Server>,
         peer: &Rc<Peer>,
         (method, format): (Method, Format),
@@ -91,7 +91,19 @@ impl Call {
         // Patroni asks for the members before it logs in.
         let is_open =
             matches!(method, Method::Authenticate | Method::MemberList | Method::HealthCheck);
-        let caller = match identify(server, peer, token) {
+        let admit = |caller| Self::admit(server, peer, (method, format), needs_leader, caller);
+        let has_credentials = token.is_some() || !peer.origin.certified_names.is_empty();
+        let mut identified = identify(server, peer, token);
+        // The wait counts as a call, so that the limits on calls also bound the waiting strangers.
+        if identified.is_err()
+            && has_credentials
+            && !is_open
+            && let Ok(_waiting) = admit(None)
+        {
+            Box::pin(server.catch_up_for_login()).await;
+            identified = identify(server, peer, token);
+        }
+        let caller = match identified {
             Ok(caller) => Some(caller),
             Err(_) if is_open => None,
             Err(status) => {
@@ -99,6 +111,17 @@ impl Call {
                 return Err(status);
             }
         };
+        admit(caller)
+    }
+
+    /// Counts a call against the limits of its connection and of the node.
+    fn admit(
+        server: &Rc<Server>,
+        peer: &Rc<Peer>,
+        (method, format): (Method, Format),
+        needs_leader: bool,
+        caller: Option<Caller>,
+    ) -> Result<Self, Status> {
         peer.has_logged_in.update(|has| has || caller.is_some());
         let calls_max = match peer.has_logged_in.get() {
             true => ETCD_CONNECTION_CALLS_MAX,
@@ -144,7 +167,8 @@ impl Call {
 
     pub(crate) async fn txn_request(&self, wire: &dyn Wire) -> Result<TxnRequest, Status> {
         let (bytes, format) = (self.only_request(wire).await?, self.format);
-        self.server.work(bytes.len() > LARGE_BYTES, move || format.decode_txn(bytes)).await
+        let limits = self.server.txn_limits;
+        self.server.work(bytes.len() > LARGE_BYTES, move || format.decode_txn(bytes, limits)).await
     }
 
     async fn only_request(&self, wire: &dyn Wire) -> Result<Bytes, Status> {

@@ -82,7 +82,7 @@ pub async fn serve(
     let format = if method.is_streaming() { Format::JsonLines } else { Format::Json };
     let mut serving = Box::pin(async {
         let metadata = Metadata::of(&head.headers, METADATA);
-        let call = Call::begin(&server, &peer, (method, format), metadata)?;
+        let call = Call::begin(&server, &peer, (method, format), metadata).await?;
         let body = call.in_time(read_body(call.request_bytes_max())).await?;
         exchange.requests.replace(Requests { body: Some(body), method: Some(method) });
         services::serve(&call, &exchange).await

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use quorate_api::acl::AclVersion;
+use quorate_api::acl::{AclVersion, LOGIN_WAIT_MAX, catch_up_for_login};
 use quorate_api::audit::Audit;
+use quorate_api::versioned::TxnLimits;
 use quorate_api::{Answer, Api, Consistency, OwnedCall, Session};
 use quorate_env::worker::Worker;
 use quorate_env::{Env, Mono};
@@ -41,6 +42,8 @@ pub struct Options {
     /// The node's default for reads. Only `Lease` counts: etcd's clients rely on linearizable
     /// reads.
     pub consistency: Consistency,
+    /// The node's limits for transactions on versioned keys, which bound the memory for decoding.
+    pub txn_limits: TxnLimits,
     /// The port that takes HTTP, if the node's address for clients does not.
     pub http_port: Option<u16>,
     /// The audit log.
@@ -63,6 +66,7 @@ pub struct Server {
     pub(crate) tokens: Tokens,
     pub(crate) audit: Audit,
     pub(crate) http_port: Option<u16>,
+    pub(crate) txn_limits: TxnLimits,
     /// The consistency of reads that must see every write.
     pub(crate) linearizable: Consistency,
     /// Calls under way.
@@ -100,6 +104,7 @@ impl Server {
             env,
             audit: options.audit,
             http_port: options.http_port,
+            txn_limits: options.txn_limits,
             linearizable: match options.consistency {
                 Consistency::Lease => Consistency::Lease,
                 _ => Consistency::Linearizable,
@@ -173,6 +178,13 @@ impl Server {
     pub(crate) fn current_tokens(&self) -> &Tokens {
         self.header(0);
         &self.tokens
+    }
+
+    /// Waits briefly for users that this node has not applied yet.
+    pub(crate) async fn catch_up_for_login(&self) {
+        if !self.is_cut_off() {
+            catch_up_for_login(self.api.catch_up(), self.env.clock.sleep(LOGIN_WAIT_MAX)).await;
+        }
     }
 
     /// The revision that this node has applied.

@@ -7,17 +7,17 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use quorate_api::limits::{TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
-use quorate_api::versioned::Refusal;
+use quorate_api::limits::TXN_DEPTH_MAX;
+use quorate_api::versioned::{Refusal, TxnLimits};
 
 use crate::frame::framed;
 use crate::messages::{Message, TxnRequest};
 use crate::peer::Held;
 use crate::status::Status;
 
-/// The most fields and members of lists in a request in JSON: enough for the largest transaction.
-/// Each takes far more memory than its few bytes of text.
-const JSON_VALUES_MAX: usize = 16 * TXN_OPS_TOTAL_MAX;
+/// The most fields and list elements in a JSON request, for each operation that a transaction may
+/// have. Each takes far more memory than its few bytes of text.
+const JSON_VALUES_PER_OP: usize = 16;
 
 /// Both directions of one call. One task uses it, from several futures.
 pub(crate) trait Wire {
@@ -69,6 +69,10 @@ impl Format {
     /// # Errors
     /// It is not such a message.
     pub fn decode<M: Message>(self, bytes: Bytes) -> Result<M, Status> {
+        self.decode_within(bytes, TxnLimits::DEFAULT)
+    }
+
+    fn decode_within<M: Message>(self, bytes: Bytes, limits: TxnLimits) -> Result<M, Status> {
         if self == Self::Protobuf {
             return M::decode(bytes).map_err(undecodable);
         }
@@ -76,8 +80,8 @@ impl Format {
             return Ok(M::default());
         }
         // Base64 has none of these.
-        if bytes.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX
-        {
+        let values = bytes.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count();
+        if values > JSON_VALUES_PER_OP * limits.total() {
             return Err(Refusal::TooManyOps.into());
         }
         M::from_json(&serde_json::from_slice(&bytes).map_err(undecodable)?).map_err(undecodable)
@@ -88,11 +92,11 @@ impl Format {
     ///
     /// # Errors
     /// It is not a transaction, or has too many operations or levels.
-    pub fn decode_txn(self, bytes: Bytes) -> Result<TxnRequest, Status> {
+    pub fn decode_txn(self, bytes: Bytes, limits: TxnLimits) -> Result<TxnRequest, Status> {
         if self == Self::Protobuf {
-            count_txn(&bytes, 1, &mut 0)?;
+            count_txn(&bytes, 1, &mut limits.total())?;
         }
-        self.decode(bytes)
+        self.decode_within(bytes, limits)
     }
 }
 
@@ -100,23 +104,20 @@ fn undecodable(why: impl std::fmt::Display) -> Status {
     Status::invalid(format!("the request can't be decoded: {why}"))
 }
 
-/// Adds the conditions and operations of an encoded [`TxnRequest`] to `count`.
-fn count_txn(txn: &[u8], depth: usize, count: &mut usize) -> Result<(), Status> {
+/// Subtracts the conditions and operations of an encoded [`TxnRequest`] from `left`.
+fn count_txn(txn: &[u8], depth: usize, left: &mut usize) -> Result<(), Status> {
     const OPERATIONS: [u32; 2] = [2, 3];
     const NESTED: u32 = 4;
     if depth > TXN_DEPTH_MAX {
         return Err(Refusal::TooManyOps.into());
     }
     each_field(txn, &mut |tag, operation| {
-        *count += 1;
-        if *count > TXN_OPS_TOTAL_MAX {
-            return Err(Refusal::TooManyOps.into());
-        }
+        *left = left.checked_sub(1).ok_or(Refusal::TooManyOps)?;
         if !OPERATIONS.contains(&tag) {
             return Ok(());
         }
         each_field(operation, &mut |tag, nested| {
-            if tag == NESTED { count_txn(nested, depth + 1, count) } else { Ok(()) }
+            if tag == NESTED { count_txn(nested, depth + 1, left) } else { Ok(()) }
         })
     })
 }

@@ -9,11 +9,11 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller, Ended, Known, Logins, Users};
+use quorate_api::acl::{AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, Users, catch_up_for_login};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::traffic::{Observed, Origin, Tap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
-use quorate_api::versioned::{Changes, Refusal, Request};
+use quorate_api::versioned::{Changes, Refusal, Request, TxnLimits};
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Backup, CommandId, Consistency, Error, Handle, Idempotency,
     OwnedCall, Reply, Status,
@@ -62,6 +62,7 @@ pub(crate) struct Client {
     pub(crate) events: Budget,
     pub(crate) audit: Audit,
     pub(crate) tap: Tap,
+    pub(crate) txn_limits: TxnLimits,
     /// Where requests for settings go, if the node's program takes them.
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::Question>>>,
     /// The node's default for reads.
@@ -157,6 +158,7 @@ impl Client {
             events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
             tap: options.tap.clone(),
+            txn_limits: options.txn_limits,
             settings: Arc::default(),
             consistency: options.consistency,
             logins: Arc::new(Logins::new(options.password.as_deref(), options.is_unlocked)),
@@ -196,7 +198,8 @@ impl Client {
         let users = self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()));
         match self.caller.now(&users) {
             Ok((rights, known)) => {
-                known.map_or(Ok(()), |known| check(known)).map_err(|denial| self.deny(*denial))?;
+                let verdict = known.map_or(Ok(()), |known| check(&users.as_operator(known)));
+                verdict.map_err(|denial| self.deny(*denial))?;
                 Ok(rights)
             }
             Err(Ended::Revoked) => {
@@ -219,6 +222,15 @@ impl Client {
         }
         self.handle.catch_up().await?;
         self.check(check)
+    }
+
+    /// Waits briefly for users that this node has not applied yet.
+    pub(crate) async fn catch_up_for_login(&self) {
+        let barrier = self.handle.catch_up();
+        match &self.clock {
+            Some(clock) => catch_up_for_login(barrier, clock.sleep(LOGIN_WAIT_MAX)).await,
+            None => catch_up_for_login(barrier, std::future::pending()).await,
+        }
     }
 
     fn is_stale(&self, asked: Consistency) -> bool {

@@ -6,20 +6,17 @@ mod host;
 mod login;
 mod origin;
 
+use axum::http::header;
 use axum::http::request::Parts;
 use quorate_api::acl::{AclVersion, Caller};
 
-use crate::error::Problem;
-use crate::health::Probe;
+use crate::error::{Problem, ProblemKind};
+use crate::health::{LIVENESS_PATHS, Probe, READINESS_PATHS};
 use crate::options::Options;
 use crate::peer::Peer;
 
 pub(crate) use login::CHALLENGE;
 
-/// Answered without a password: an orchestrator must be able to see that the process is alive.
-const OPEN_PATH: &str = "/livez";
-/// Answered without a password, too, for load balancers; but then only with yes or no.
-const PROBED_PATH: &str = "/readyz";
 /// Other sites may link to these, which are the same whatever the node holds.
 const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];
 
@@ -42,12 +39,12 @@ impl Guard {
     /// True if a request with this result of [`Guard::check`] has proved no user, on a node that
     /// asks for one.
     pub(crate) fn is_stranger(&self, head: &Parts, checked: &Result<Caller, Problem>) -> bool {
-        (checked.is_err() || head.uri.path() == OPEN_PATH) && self.login.is_needed()
+        (checked.is_err() || LIVENESS_PATHS.contains(&head.uri.path())) && self.login.is_needed()
     }
 
     /// Recognizes a readiness check of a client that names no user, on a node that asks for one.
     pub(crate) fn probe(&self, head: &Parts, peer: &Peer) -> Option<Probe> {
-        (head.uri.path() == PROBED_PATH && self.login.is_missing(&head.headers, peer))
+        (READINESS_PATHS.contains(&head.uri.path()) && self.login.is_missing(&head.headers, peer))
             .then_some(Probe)
     }
 
@@ -68,6 +65,39 @@ impl Guard {
         peer: &Peer,
         probe: Option<Probe>,
     ) -> Result<Caller, Problem> {
+        let checked = self.check_unaudited(head, peer, probe);
+        if checked.as_ref().is_err_and(|problem| problem.kind() == ProblemKind::Unauthorized) {
+            self.login.note_failure(&head.headers, peer);
+        }
+        checked
+    }
+
+    /// Like [`Guard::check`], but returns `None` if this node does not recognize the request's
+    /// credentials. The node may be lagging, so it must catch up and then call [`Guard::check`].
+    pub(crate) fn try_check(
+        &self,
+        head: &Parts,
+        peer: &Peer,
+        probe: Option<Probe>,
+    ) -> Option<Result<Caller, Problem>> {
+        let checked = self.check_unaudited(head, peer, probe);
+        let is_unknown = match &checked {
+            // An unknown user name stands for `default`.
+            Ok(Caller::Known(known, _)) => known.user.is_guest(),
+            Ok(Caller::Free(_)) => false,
+            Err(problem) => problem.kind() == ProblemKind::Unauthorized,
+        };
+        let has_credentials =
+            || head.headers.contains_key(header::AUTHORIZATION) || !peer.certified_names.is_empty();
+        if is_unknown && has_credentials() { None } else { Some(checked) }
+    }
+
+    fn check_unaudited(
+        &self,
+        head: &Parts,
+        peer: &Peer,
+        probe: Option<Probe>,
+    ) -> Result<Caller, Problem> {
         // Health checks are answered for any name: proxies use names of their own, and a page could
         // learn nothing and change nothing with them.
         let authority = if crate::health::is_asked(head.uri.path()) {
@@ -77,7 +107,7 @@ impl Guard {
             self.hosts.check(authority.as_ref())?;
             authority
         };
-        let caller = if head.uri.path() == OPEN_PATH {
+        let caller = if LIVENESS_PATHS.contains(&head.uri.path()) {
             Caller::Free(AclVersion::IMPLIED)
         } else if probe.is_some() {
             Caller::Free(AclVersion::TRUSTED)

@@ -23,14 +23,24 @@ use crate::error::{Check, Problem, ProblemKind};
 /// A machine that is silent for so long is not just being dialled by a node that has restarted.
 const GONE_AFTER_MS: u64 = 5000;
 
+/// Answered without a password: an orchestrator must be able to see that the process is alive. The
+/// second path is for probes that were written for etcd.
+pub(crate) const LIVENESS_PATHS: [&str; 2] = ["/livez", "/livez/serializable_read"];
+/// Answered without a password, too, for load balancers; but then only with yes or no.
+pub(crate) const READINESS_PATHS: [&str; 2] = ["/readyz", "/readyz/linearizable_read"];
+
 /// Its routes.
 pub(crate) fn routes() -> Router<Arc<Client>> {
-    Router::new().route("/livez", get(livez)).route("/readyz", get(readyz))
+    let mut router = Router::new();
+    for (liveness, readiness) in LIVENESS_PATHS.into_iter().zip(READINESS_PATHS) {
+        router = router.route(liveness, get(livez)).route(readiness, get(readyz));
+    }
+    router
 }
 
 /// Whether `path` is one of them.
 pub(crate) fn is_asked(path: &str) -> bool {
-    ["/livez", "/readyz"].contains(&path)
+    LIVENESS_PATHS.contains(&path) || READINESS_PATHS.contains(&path)
 }
 
 /// How many entries a ready node may still have to apply. It applies thousands during one request,

@@ -9,6 +9,7 @@ use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
 use quorate_api::limits;
 use quorate_api::traffic::Tap;
+use quorate_api::versioned::TxnLimits;
 use quorate_env::net::Certificate;
 use quorate_env::{Clock, Env};
 use tokio::sync::{mpsc, watch};
@@ -36,6 +37,8 @@ pub struct Options {
     pub hosts: Vec<String>,
     /// The consistency that the node gives to reads by default.
     pub consistency: Consistency,
+    /// The node's limits for transactions on versioned keys, which bound the memory for decoding.
+    pub txn_limits: TxnLimits,
     /// The audit log.
     pub audit: Audit,
     /// The node's observers of traffic.
@@ -84,6 +87,7 @@ impl Options {
             users: None,
             hosts: Vec::new(),
             consistency: Consistency::Linearizable,
+            txn_limits: TxnLimits::DEFAULT,
             audit: Audit::default(),
             tap: Tap::default(),
             certificates: None,

@@ -135,7 +135,7 @@ impl Server {
             ("/health", Some(mount)) => {
                 mount.answer(&self.client, peer, (head, Body::empty())).await
             }
-            ("/metrics" | "/livez" | "/readyz", _) => {
+            (path, _) if path == "/metrics" || health::is_asked(path) => {
                 let anybody = Caller::Free(AclVersion::TRUSTED);
                 head.extensions.insert(Client::opened_for(&self.client, peer, anybody, false));
                 head.extensions.insert(health::Probe);
@@ -187,7 +187,12 @@ impl Server {
             return Box::pin(self.mounted(mount, peer, (head, body))).await;
         }
         let probe = self.guard.probe(&head, peer);
-        let checked = self.guard.check(&head, peer, probe);
+        let checked = if let Some(checked) = self.guard.try_check(&head, peer, probe) {
+            checked
+        } else {
+            Box::pin(self.client.catch_up_for_login()).await;
+            self.guard.check(&head, peer, probe)
+        };
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
         let mut response = match checked {
             Ok(caller) => {

@@ -30,6 +30,7 @@ use self::writer::Writer;
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
+use crate::layout::system_space::cluster_format;
 use crate::layout::versioned_state::State;
 
 const FOREIGN: &str = "the versioned keys are in the root";
@@ -45,7 +46,10 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     let command: fn(&mut Writer<'_>, Args<'_>) -> Outcome = match id {
         Id::VkvPut => |writer, args| txn::put(writer, &parse::put(args)?),
         Id::VkvDel => |writer, args| txn::delete(writer, &parse::delete(args)?),
-        Id::VkvTxn | Id::VkvTxnDel => |writer, args| txn::write(writer, &parse::txn(args)?),
+        Id::VkvTxn | Id::VkvTxnDel => |writer, args| {
+            let request = txn::parse_in_format(args, || Ok(writer.store.format()))?;
+            txn::write(writer, &request)
+        },
         Id::VkvCompact => |writer, args| history::compact(writer, parse::compact(args)?),
         Id::VkvLease | Id::VkvLeaseKeep => |writer, args| {
             let is_new = writer.store.format() >= RANGES_FORMAT;
@@ -86,7 +90,11 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command: &dyn Fn(&View<'_>) -> Outcome = match id {
         Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
-        Id::VkvTxn | Id::VkvTxnRo => &|view| txn::read(view, &parse::txn(args)?),
+        Id::VkvTxn | Id::VkvTxnRo => &|view| {
+            // The format also applies outside of entries. An older member may have forwarded this
+            // read, and cannot check the permissions for a transaction that it cannot parse.
+            txn::read(view, &txn::parse_in_format(args, || cluster_format(view.reader))?)
+        },
         Id::VkvLease | Id::VkvLeaseRo => &|view| {
             let is_new = on.may_answer_as_in(RANGES_FORMAT)?;
             lease::read(view, &parse::lease_in_format(args, is_new)?, is_new)

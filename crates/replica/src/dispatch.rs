@@ -255,6 +255,9 @@ impl Replica {
         if !(spec.is_read() || spec.is_write()) {
             return Some(Ok(Reply::err("not a command on keys")));
         }
+        if let Some(refusal) = self.settings.txn_limits.refusal(self.format(), spec.id, args) {
+            return Some(Ok(refusal));
+        }
         // Check the command that the log will get, which the arguments may select (`asked_for`).
         let is_new = |format| spec.asked_for(args).format > format;
         if self.format() < FORMAT_NEWEST && is_new(self.format()) {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::{Pace, Share};
 use quorate_engine::EngineFactory;
@@ -37,6 +38,8 @@ pub struct Settings {
     pub patience: Duration,
     /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
     pub busy_reply_threshold: Duration,
+    /// The longest transaction on versioned keys that this node accepts from its clients.
+    pub txn_limits: TxnLimits,
 }
 
 impl Settings {

@@ -46,6 +46,8 @@ pub(crate) struct Access {
     is_early: bool,
     /// Fires when a client that has not logged in must be closed.
     alarm: Option<Sleep>,
+    /// The node has already tried to catch up for the credentials of the next command.
+    pub(crate) has_waited: bool,
 }
 
 /// Restores the login of a moved connection. [`Session::renew_access`] then checks the login as if
@@ -162,7 +164,8 @@ impl Session {
                 None
             }
         };
-        self.access = Access { who, seen: version, free_at, is_early, alarm };
+        let has_waited = self.access.has_waited;
+        self.access = Access { who, seen: version, free_at, is_early, alarm, has_waited };
         self.node.act_under(self.access.acl_version());
         *self.profile.user.write() = self.access.name();
         let (actor, audit) = (self.profile.actor(), self.server.audit.clone());

@@ -67,6 +67,8 @@ pub(crate) enum Blocked {
     },
     /// The login must be confirmed.
     Confirmation,
+    /// The node catches up before it rejects a login.
+    Login(Sleep),
     /// WAIT or WAITAOF.
     Replicas {
         command: CommandId,
@@ -113,6 +115,13 @@ impl Session {
             Blocked::No | Blocked::Confirmation | Blocked::Moving => return false,
             Blocked::Answers => {
                 if !self.replies.all_answered() {
+                    return false;
+                }
+                self.blocked = Blocked::No;
+                return true;
+            }
+            Blocked::Login(wait) => {
+                if wait.as_mut().poll(cx).is_pending() {
                     return false;
                 }
                 self.blocked = Blocked::No;

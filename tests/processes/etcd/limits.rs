@@ -78,6 +78,28 @@ fn transactions_that_are_too_deep_or_too_wide_are_refused() {
 }
 
 #[test]
+fn members_with_the_default_limit_apply_a_long_transaction_that_another_member_has_accepted() {
+    let mut cluster = Cluster::of(3);
+    let (leader, raised) = (cluster.leader(), cluster.followers()[0]);
+    cluster.recipe_mut(raised).set(&["--max-txn-ops", "3000"]);
+    cluster.restart_after_kill(raised);
+    cluster.wait_until_ready();
+    run(async {
+        let puts = async |node: usize, count: usize| {
+            let success = (0..count).map(|n| put_op(&format!("{n}"), "v")).collect();
+            let request = TxnRequest { success, ..TxnRequest::default() };
+            connect(cluster.addr(node)).await.call::<TxnResponse>(Method::Txn, &request).await
+        };
+        assert_refused(puts(leader, 129).await, &Status::TOO_MANY_OPERATIONS);
+        assert_refused(puts(raised, 3001).await, &Status::TOO_MANY_OPERATIONS);
+        assert_eq!(puts(raised, 3000).await.unwrap().responses.len(), 3000);
+        for addr in cluster.addrs() {
+            assert_eq!(get(&connect(&addr).await, "2999").await.unwrap().unwrap(), "v");
+        }
+    });
+}
+
+#[test]
 fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
     let cluster = Cluster::of(1);
     run(async {

@@ -10,7 +10,7 @@ use super::etcdctl::Etcdctl;
 use super::{Watch, assert_refused, connect, get, put, put_request, run, watcher};
 use crate::client::{self, command};
 use crate::cluster::{Cluster, JoinMode};
-use crate::http;
+use crate::{http, quorate};
 
 const INSTALLER: [&str; 7] = [
     "user add root:rootpw",
@@ -168,6 +168,27 @@ fn an_installer_that_logs_in_as_root_with_our_password_stays_in_and_so_do_redis_
     assert_eq!(http::request(cluster.addr(0), "GET /metrics", &basic, b"").unwrap().status, 200);
     let rotation = ["AUTH rootpw", "ACL SETUSER default >second", "GET k"];
     assert_eq!(refusal(cluster.addr(0), &rotation), None);
+}
+
+#[test]
+fn after_an_installer_root_saves_snapshots_and_manages_members_beside_an_administrator() {
+    let cluster = Cluster::of(3);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    cluster.tell(0, &["ACL", "SETUSER", "admin", "on", ">secret", "~*", "&*", "+@all"]);
+    cluster.tell(0, &["SET", "k", "v"]);
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    let [backup, file] =
+        ["backup", "password"].map(|name| cluster.dir().join(name).display().to_string());
+    etcdctl.done(&format!("--user root:rootpw snapshot save {backup}"));
+    quorate::done(&["backup", "verify", &backup]);
+    for (user, password, is_allowed) in [("ann", "pw", false), ("root", "rootpw", true)] {
+        std::fs::write(&file, password).unwrap();
+        let login = ["--addr", cluster.addr(0), "--user", user, "--password-file", &file];
+        for action in ["list", "transfer"] {
+            let ended = quorate::run(&[["member", action].as_slice(), &login].concat());
+            assert_eq!(ended.code == Some(0), is_allowed, "{user} {action}: {ended:?}");
+        }
+    }
 }
 
 #[test]

@@ -3,8 +3,24 @@
 
 use std::fmt;
 use std::hint::black_box;
+use std::time::Duration;
 
 use super::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use crate::Error;
+use crate::versioned::first;
+
+/// How long a node tries to catch up before it rejects a login. This covers an election, and is
+/// shorter than the two seconds after which etcdctl gives up connecting.
+pub const LOGIN_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Waits for a read `barrier` before a login is rejected, because a lagging node may not know a new
+/// user or password yet. If the barrier fails or `timeout` fires, the node's own state decides.
+pub async fn catch_up_for_login(
+    barrier: impl Future<Output = Result<(), Error>>,
+    timeout: impl Future<Output = ()>,
+) {
+    first(async { drop(barrier.await) }, timeout).await;
+}
 
 /// Authenticates clients, using the password settings that this node was started with.
 #[derive(Clone, Default)]

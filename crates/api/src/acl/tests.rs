@@ -529,3 +529,20 @@ fn a_user_with_patterns_may_revoke_a_lease_only_within_them() {
     assert_eq!(call.args, spec("VKV.LEASE REVOKE 1 WITHIN a/*").1);
     assert_eq!(user(rules).check(call.spec, call.args.as_args()), Ok(()));
 }
+
+#[test]
+fn root_operates_the_cluster_only_with_permissions_that_disabling_authentication_would_give() {
+    for (default, name, expected) in [
+        ("on nopass ~* &* +@all", "root", true),
+        ("on nopass ~* &* +@all", "ann", false),
+        ("on nopass ~* &* +@all role:root", "default", false),
+        ("on >secret ~* &* +@all", "root", false),
+        ("off nopass ~* &* +@all", "root", false),
+        ("on nopass ~* +get", "root", false),
+    ] {
+        let rules = [("default", default), ("root", "on role:root"), ("ann", "on role:f")];
+        let users = with_roles(&rules, |roles| roles.enabled = 20);
+        let operator = users.as_operator(users.get(name.as_bytes()).unwrap());
+        assert_eq!(operator.user.may_back_up(), expected, "{name} beside default {default}");
+    }
+}

@@ -159,6 +159,11 @@ impl User {
         OwnedArgs::new([command, name, changed.to_string().as_bytes(), keeps, &self.encode()])
     }
 
+    /// Adds the commands, keys and channels that the rules of `other` allow.
+    pub(super) fn add_selectors_of(&mut self, other: &Self) {
+        Arc::make_mut(&mut self.others).extend(other.selectors().cloned());
+    }
+
     fn add_password(&mut self, digest: String) {
         self.has_no_password = false;
         if !self.digests.contains(&digest) {

@@ -1,6 +1,7 @@
 //! Holds the cluster's ACL users. The users are part of the replicated state, so they are the same
 //! on all members.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -81,6 +82,23 @@ impl Users {
     /// creates a user of that name.
     pub fn may_mean_default(&self, name: &[u8]) -> bool {
         self.get(name).is_none_or(|known| name == ROOT && known.user.has_only_roles())
+    }
+
+    /// Returns the permissions of `known` for HTTP requests and etcd snapshots.
+    ///
+    /// While `default` is a guest, a holder of the role `root` also gets the rules of `default`.
+    /// That user could obtain the same permissions by disabling authentication, which would expose
+    /// the cluster to all clients (`docs/decisions/0086`).
+    pub fn as_operator<'a>(&self, known: &'a Known) -> Cow<'a, Known> {
+        let mut operator = Cow::Borrowed(known);
+        if known.user.is_root()
+            && let Some(default) = self.get(DEFAULT_USER)
+            && default.user.is_guest()
+            && default.user.is_on()
+        {
+            operator.to_mut().user.add_selectors_of(&default.user);
+        }
+        operator
     }
 
     /// Returns the cluster's etcd roles.

@@ -3,6 +3,7 @@
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 use crate::Args;
+use crate::versioned::TxnLimits;
 use crate::versioned::parse::{self, Lease};
 
 const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
@@ -87,7 +88,11 @@ const fn internal(id: Id, name: &'static str, arity: i32, summary: &'static str)
 /// read, which reports the error.
 pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
     if id == Id::VkvTxn {
-        return parse::outline(id, args).map_or(Id::VkvTxnRo, |txn| txn.asked_for());
+        return match parse::shape(args, TxnLimits::HIGHEST) {
+            Ok(shape) if shape.has_puts => Id::VkvTxn,
+            Ok(shape) if shape.has_deletes => Id::VkvTxnDel,
+            _ => Id::VkvTxnRo,
+        };
     }
     if id == Id::VkvImport {
         let is = |name: &str| args.at(1).eq_ignore_ascii_case(name.as_bytes());

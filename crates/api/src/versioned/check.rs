@@ -2,10 +2,8 @@
 //! order as in etcd, so that a request with two mistakes gets the same error as from etcd.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
-use super::{KeyRange, Op, Put, Refusal, Txn};
-use crate::limits::TXN_OPS_MAX;
+use super::{KeyRange, Op, Put, Ranges, Refusal, Txn, TxnLimits};
 
 impl KeyRange {
     pub(super) fn check(&self) -> Result<(), Refusal> {
@@ -28,8 +26,8 @@ impl Put {
 }
 
 impl Txn {
-    pub(super) fn check(&self) -> Result<(), Refusal> {
-        self.check_ops(TXN_OPS_MAX)?;
+    pub(super) fn check(&self, limits: TxnLimits) -> Result<(), Refusal> {
+        self.check_ops(limits.per_branch())?;
         Writes::of(&self.success)?;
         Writes::of(&self.failure).map(drop)
     }
@@ -52,7 +50,7 @@ impl Txn {
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletes: Vec<&'a KeyRange>,
+    deletes: Ranges,
 }
 
 impl<'a> Writes<'a> {
@@ -61,8 +59,10 @@ impl<'a> Writes<'a> {
     fn of(ops: &'a [Op]) -> Result<Self, Refusal> {
         let mut writes = Self::default();
         for op in ops {
-            if let Op::DeleteRange(delete) = op {
-                writes.deletes.push(&delete.range);
+            if let Op::DeleteRange(delete) = op
+                && *delete.range.range_end != *b"\0"
+            {
+                writes.deletes.insert(&delete.range);
             }
         }
         for op in ops {
@@ -71,7 +71,9 @@ impl<'a> Writes<'a> {
                     (Self::of(&nested.success)?, Self::of(&nested.failure)?);
                 then.puts.append(&mut other.puts);
                 writes.add(then.puts)?;
-                writes.deletes.extend(then.deletes.into_iter().chain(other.deletes));
+                for range in then.deletes.iter().chain(other.deletes.iter()) {
+                    writes.deletes.insert(&range);
+                }
             }
         }
         let mut own = BTreeSet::new();
@@ -82,12 +84,7 @@ impl<'a> Writes<'a> {
     }
 
     fn add(&mut self, puts: BTreeSet<&'a [u8]>) -> Result<(), Refusal> {
-        let is_deleted = |range: &&KeyRange| {
-            let mut from = puts.range::<[u8], _>((Bound::Included(&*range.key), Bound::Unbounded));
-            *range.range_end != *b"\0" && from.next().is_some_and(|key| range.contains(key))
-        };
-        let overlaps = !puts.is_empty() && self.deletes.iter().any(is_deleted);
-        if overlaps || puts.into_iter().any(|key| !self.puts.insert(key)) {
+        if puts.into_iter().any(|key| self.deletes.contains(key) || !self.puts.insert(key)) {
             return Err(Refusal::DuplicateKey);
         }
         Ok(())

@@ -9,9 +9,9 @@ use super::spell::{COMPARE_OPS, SORT_TARGETS};
 use super::{
     Changes, Compact, Compare, CompareTarget, DeleteRange, Import, ImportStep, ImportedLease,
     KeyRange, KeyValue, LeaseGrant, LeaseKeepAlive, LeaseRevoke, LeaseTimeToLive, Op, Put,
-    RangeRequest, Refusal, SortOrder, Txn,
+    RangeRequest, Refusal, SortOrder, Txn, TxnLimits,
 };
-use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
+use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX};
 use crate::{Args, CommandId, ErrorCode, ReplyError};
 
 /// A parsed request, or why the arguments are refused.
@@ -76,19 +76,43 @@ pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
     delete.range.check().map(|()| delete)
 }
 
-/// Parses a VKV.TXN command.
+/// Parses a VKV.TXN command of any length that a node can be configured to accept.
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
 pub fn txn(args: Args<'_>) -> Parsed<Txn> {
-    let txn = Words::new(args).whole(|words| words.txn(1))?;
-    txn.check().map(|()| txn)
+    txn_within(args, TxnLimits::HIGHEST)
+}
+
+/// Parses a VKV.TXN command that must not exceed `limits`.
+///
+/// # Errors
+/// The arguments are malformed, or the request is invalid regardless of the stored data.
+pub fn txn_within(args: Args<'_>, limits: TxnLimits) -> Parsed<Txn> {
+    let words = Words { limits, ..Words::new(args) };
+    let txn = words.whole(|words| words.txn(1))?;
+    txn.check(limits).map(|()| txn)
+}
+
+/// What a node must know to admit and route a transaction.
+#[derive(Default)]
+pub(crate) struct Shape {
+    /// The lowest limit per branch that allows the transaction.
+    pub(crate) length: usize,
+    pub(crate) has_puts: bool,
+    pub(crate) has_deletes: bool,
+}
+
+/// Scans a VKV.TXN command without allocating, because a node does so several times on its loop.
+pub(crate) fn shape(args: Args<'_>, limits: TxnLimits) -> Parsed<Shape> {
+    let words = Words { copies: Copies::Nothing, limits, ..Words::new(args) };
+    words.whole(|words| words.shape(1))
 }
 
 /// Parses a command that names keys into a transaction, without values and without checks. That is
 /// enough to tell what it reads and writes.
 pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
-    let mut words = Words { skips_values: true, ..Words::new(args) };
+    let mut words = Words { copies: Copies::Keys, ..Words::new(args) };
     let op = match id {
         CommandId::VkvTxn | CommandId::VkvTxnRo | CommandId::VkvTxnDel => {
             return words.whole(|words| words.txn(1));
@@ -191,17 +215,26 @@ pub fn import(args: Args<'_>) -> Parsed<Import> {
     })
 }
 
+/// Which arguments are copied into the parsed request. The other arguments are left empty.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Copies {
+    All,
+    Keys,
+    Nothing,
+}
+
 struct Words<'a> {
     args: Args<'a>,
     at: usize,
     /// Conditions and operations so far.
     ops: usize,
-    skips_values: bool,
+    limits: TxnLimits,
+    copies: Copies,
 }
 
 impl<'a> Words<'a> {
     fn new(args: Args<'a>) -> Self {
-        Self { args, at: 1, ops: 0, skips_values: false }
+        Self { args, at: 1, ops: 0, limits: TxnLimits::HIGHEST, copies: Copies::All }
     }
 
     fn whole<T>(mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
@@ -241,7 +274,7 @@ impl<'a> Words<'a> {
 
     fn value(&mut self) -> Parsed<Bytes> {
         let value = self.next("a value", Some)?;
-        Ok(if self.skips_values { Bytes::new() } else { Bytes::copy_from_slice(value) })
+        Ok(if self.copies == Copies::All { Bytes::copy_from_slice(value) } else { Bytes::new() })
     }
 
     fn key(&mut self) -> Parsed<Bytes> {
@@ -250,7 +283,10 @@ impl<'a> Words<'a> {
 
     fn bytes_up_to(&mut self, bytes_max: usize) -> Parsed<Bytes> {
         let key = self.next("a key", Some)?;
-        if key.len() > bytes_max { Err(Refusal::KeyTooLarge) } else { Ok(key.to_vec().into()) }
+        if key.len() > bytes_max {
+            return Err(Refusal::KeyTooLarge);
+        }
+        Ok(if self.copies == Copies::Nothing { Bytes::new() } else { Bytes::copy_from_slice(key) })
     }
 
     fn keys(&mut self) -> Parsed<KeyRange> {
@@ -352,7 +388,7 @@ impl<'a> Words<'a> {
 
     fn txn(&mut self, depth: usize) -> Parsed<Txn> {
         let mut txn = Txn::default();
-        while depth <= TXN_DEPTH_MAX && self.ops <= TXN_OPS_TOTAL_MAX {
+        while depth <= TXN_DEPTH_MAX && self.ops <= self.limits.total() {
             if self.takes("IF") {
                 txn.compare.push(self.compare()?);
             } else if self.takes("THEN") {
@@ -365,6 +401,44 @@ impl<'a> Words<'a> {
             self.ops += 1;
         }
         Err(Refusal::TooManyOps)
+    }
+
+    /// Accepts the same arguments as [`Self::txn`].
+    fn shape(&mut self, depth: usize) -> Parsed<Shape> {
+        let mut shape = Shape::default();
+        let (mut conditions, mut success, mut failure) = (0_usize, 0, 0);
+        while depth <= TXN_DEPTH_MAX && self.ops <= self.limits.total() {
+            if self.takes("IF") {
+                self.compare()?;
+                conditions += 1;
+            } else if self.takes("THEN") {
+                self.add_op_to(&mut shape, depth)?;
+                success += 1;
+            } else if self.takes("ELSE") {
+                self.add_op_to(&mut shape, depth)?;
+                failure += 1;
+            } else {
+                shape.length += conditions.max(success).max(failure);
+                return Ok(shape);
+            }
+            self.ops += 1;
+        }
+        Err(Refusal::TooManyOps)
+    }
+
+    /// Scans one operation. The length of `shape` becomes that of its longest nested transaction.
+    fn add_op_to(&mut self, shape: &mut Shape, depth: usize) -> Parsed<()> {
+        if self.takes("TXN") {
+            let nested = self.shape(depth + 1)?;
+            shape.length = shape.length.max(nested.length);
+            shape.has_puts |= nested.has_puts;
+            shape.has_deletes |= nested.has_deletes;
+            return self.named(&[("END", ())], "IF, THEN, ELSE or END");
+        }
+        let op = self.op(depth)?;
+        shape.has_puts |= matches!(op, Op::Put(_));
+        shape.has_deletes |= matches!(op, Op::DeleteRange(_));
+        Ok(())
     }
 
     fn within(&mut self, has_ranges: bool) -> Parsed<Within> {

@@ -1,36 +1,56 @@
 //! Represents a set of versioned keys as a union of ranges.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
 use bytes::Bytes;
 
 use super::KeyRange;
 
 /// A union of key ranges. Overlapping and adjacent ranges are merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ranges(Vec<Span>);
+pub struct Ranges(BTreeMap<Bytes, End>);
 
-/// A first key, and the first key after the span unless it has no end.
-type Span = (Bytes, Option<Bytes>);
+/// The first key after a range, unless the range has no end.
+type End = Option<Bytes>;
 
 impl FromIterator<KeyRange> for Ranges {
     fn from_iter<I: IntoIterator<Item = KeyRange>>(ranges: I) -> Self {
-        let ranges = ranges.into_iter().filter(|range| !range.is_empty());
-        let mut spans = Vec::from_iter(ranges.map(|range| (range.key.clone(), range.end())));
-        spans.sort();
-        spans.dedup_by(|(key, end), (_, reached)| {
-            let touches = reached.as_ref().is_none_or(|reached| *key <= *reached);
-            if touches {
-                *reached = reached.take().zip(end.take()).map(|(one, other)| one.max(other));
-            }
-            touches
-        });
-        Self(spans)
+        let mut union = Self::default();
+        for range in ranges {
+            union.insert(&range);
+        }
+        union
     }
 }
 
 impl Ranges {
-    fn span_of(&self, key: &[u8]) -> Option<&Span> {
-        let at = self.0.partition_point(|(first, _)| **first <= *key).checked_sub(1)?;
-        self.0.get(at).filter(|(_, end)| end.as_ref().is_none_or(|end| *key < **end))
+    /// Adds the keys of `range`, in amortized logarithmic time.
+    pub fn insert(&mut self, range: &KeyRange) {
+        if range.is_empty() {
+            return;
+        }
+        let (mut first, mut end) = (range.key.clone(), range.end());
+        while let Some((other_first, other_end)) = self.last_up_to(end.as_deref()) {
+            if other_end.as_ref().is_some_and(|other_end| *other_end < first) {
+                break;
+            }
+            end = end.zip(other_end.clone()).map(|(one, other)| one.max(other));
+            let other_first = other_first.clone();
+            self.0.remove(&other_first);
+            first = first.min(other_first);
+        }
+        self.0.insert(first, end);
+    }
+
+    /// Returns the last range that starts at or before `key`. `None` is above all keys.
+    fn last_up_to(&self, key: Option<&[u8]>) -> Option<(&Bytes, &End)> {
+        let upper = key.map_or(Bound::Unbounded, Bound::Included);
+        self.0.range::<[u8], _>((Bound::Unbounded, upper)).next_back()
+    }
+
+    fn span_of(&self, key: &[u8]) -> Option<(&Bytes, &End)> {
+        self.last_up_to(Some(key)).filter(|(_, end)| end.as_deref().is_none_or(|end| key < end))
     }
 
     /// Returns true if the set contains `key`.
@@ -58,6 +78,15 @@ impl Ranges {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_range_absorbs_every_range_that_it_touches() {
+        let mut union = Ranges::from_iter(["a", "c", "e", "g", "i"].map(KeyRange::prefix));
+        union.insert(&KeyRange { key: "d".into(), range_end: "g".into() });
+        let merged = KeyRange { key: "c".into(), range_end: "h".into() };
+        let expected = [KeyRange::prefix("a"), merged, KeyRange::prefix("i")];
+        assert_eq!(Vec::from_iter(union.iter()), expected);
+    }
 
     /// Every pair of ranges over a few keys, against every range.
     #[test]

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::limits::{
-    KEY_BYTES_MAX, LEASE_SECONDS_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX, TXN_OPS_TOTAL_MAX,
+    KEY_BYTES_MAX, LEASE_SECONDS_MAX, TXN_DEPTH_MAX, TXN_OPS_MAX, TXN_OPS_RAISED_MAX,
 };
 use crate::{ErrorCode, Reply, ReplyError};
 
@@ -96,8 +96,9 @@ impl fmt::Display for Refusal {
             Self::TooManyOps => {
                 return write!(
                     f,
-                    "too many operations in txn request; the limits are {TXN_OPS_MAX} in a branch, \
-                     {TXN_OPS_TOTAL_MAX} in all, and {TXN_DEPTH_MAX} levels"
+                    "too many operations in txn request; split the transaction, or raise the \
+                     setting max-txn-ops ({TXN_OPS_MAX} per branch by default). No setting allows \
+                     more than {TXN_OPS_RAISED_MAX} in total, or {TXN_DEPTH_MAX} levels"
                 );
             }
             Self::DuplicateKey => "duplicate key given in txn request; write each key only once",

@@ -13,7 +13,7 @@ fn words(line: &str) -> OwnedArgs {
 }
 
 fn txn(line: &str) -> Result<Txn, Refusal> {
-    parse::txn(words(&format!("VKV.TXN {line}")).as_args())
+    parse::txn_within(words(&format!("VKV.TXN {line}")).as_args(), TxnLimits::DEFAULT)
 }
 
 #[test]
@@ -78,6 +78,29 @@ fn a_transaction_is_limited_in_length_and_depth() {
     assert_eq!((long(TXN_OPS_MAX), long(TXN_OPS_MAX + 1)), (None, Some(Refusal::TooManyOps)));
     let deep = |n| txn(&format!("{}THEN DEL a{}", "THEN TXN ".repeat(n), " END".repeat(n))).err();
     assert_eq!((deep(TXN_DEPTH_MAX - 1), deep(100_000)), (None, Some(Refusal::TooManyOps)));
+}
+
+#[test]
+fn a_node_admits_the_transactions_that_its_setting_and_the_cluster_format_allow() {
+    let limits = TxnLimits::new(200);
+    let reads = |count| " ELSE RANGE a".repeat(count);
+    let nested = |count| format!(" THEN TXN{} END", reads(count));
+    for (ops, is_allowed) in [
+        (reads(200), true),
+        (reads(201), false),
+        (" IF a MOD = 1".repeat(201), false),
+        (nested(198).repeat(2), true),
+        (nested(199).repeat(2), false),
+        (nested(99).repeat(32), true),
+        (nested(99).repeat(32) + &reads(1), false),
+    ] {
+        let args = words(&format!("VKV.TXN{ops}"));
+        let refusal = |format| limits.refusal(format, CommandId::VkvTxnRo, args.as_args());
+        assert_eq!(parse::txn_within(args.as_args(), limits).is_ok(), is_allowed);
+        assert_eq!(refusal(LONG_TXN_FORMAT).is_none(), is_allowed);
+        let Some(Reply::Error(error)) = refusal(LONG_TXN_FORMAT - 1) else { panic!("admitted") };
+        assert_eq!(error.message.contains("upgrade the other members"), is_allowed);
+    }
 }
 
 #[test]

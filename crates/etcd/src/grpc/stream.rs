@@ -39,7 +39,7 @@ pub(super) async fn serve(
         return refuse_other(peer, &mut respond);
     }
     let timeout = head.headers.get("grpc-timeout").and_then(timeout);
-    let (call, tally) = match begin(server, peer, head) {
+    let (call, tally) = match begin(server, peer, head).await {
         Ok(begun) => begun,
         Err(status) => return end_at_once(&mut respond, &Err(status)),
     };
@@ -76,7 +76,7 @@ fn is_grpc(head: &Parts) -> bool {
         && matches!(kind, Some(b"application/grpc" | b"application/grpc+proto"))
 }
 
-fn begin<'a>(
+async fn begin<'a>(
     server: &'a Rc<Server>,
     peer: &Rc<Peer>,
     head: Parts,
@@ -84,7 +84,7 @@ fn begin<'a>(
     let Parts { uri, headers, .. } = head;
     let method = Method::at(uri.path()).inspect_err(|status| server.stats.count_failure(status))?;
     let (tally, metadata) = (Tally::begin(server, method), Metadata::of(&headers, METADATA));
-    match Call::begin(server, peer, (method, Format::Protobuf), metadata) {
+    match Call::begin(server, peer, (method, Format::Protobuf), metadata).await {
         Ok(call) => Ok((call, tally)),
         Err(status) => {
             tally.end(&Err(status.clone()));

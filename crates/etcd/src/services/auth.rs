@@ -13,6 +13,7 @@ use quorate_api::{CommandId, Error, OwnedCall, Reply};
 use super::{done, internal};
 use crate::call::Call;
 use crate::messages::{AuthStatusResponse, AuthenticateRequest, AuthenticateResponse, Empty};
+use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
@@ -27,21 +28,30 @@ fn record(action: &str, name: &str) -> Record {
 pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;
     let server = &call.server;
+    let mut token = issue_token(server, (&name, &password));
+    if token.is_err() {
+        Box::pin(server.catch_up_for_login()).await;
+        token = issue_token(server, (&name, &password));
+    }
+    if token.as_ref().is_err_and(|status| status.is(&Status::WRONG_LOGIN)) {
+        server.audit.note(Outcome::Failed, || {
+            let user = server.api.roster().users().existing_name(name.as_bytes());
+            Record::new(Subject::Login, "password").by(call.peer.actor(user))
+        });
+    }
+    let token = token?;
+    call.peer.has_logged_in.set(true);
+    let header = Some(server.header(server.revision()));
+    call.send(wire, &AuthenticateResponse { header, token })
+}
+
+fn issue_token(server: &Server, (name, password): (&str, &str)) -> Result<String, Status> {
     let users = server.api.roster().users();
     let has_own_rules = users.get(name.as_bytes()).is_some_and(|it| !it.user.has_only_roles());
     if !has_own_rules && server.tokens.anybody(&users).is_some() {
         return Err(Status::NO_LOGIN_NEEDED);
     }
-    let Some(token) = server.current_tokens().token(&users, (&name, &password)) else {
-        server.audit.note(Outcome::Failed, || {
-            let actor = call.peer.actor(users.existing_name(name.as_bytes()));
-            Record::new(Subject::Login, "password").by(actor)
-        });
-        return Err(Status::WRONG_LOGIN);
-    };
-    call.peer.has_logged_in.set(true);
-    let header = Some(server.header(server.revision()));
-    call.send(wire, &AuthenticateResponse { header, token })
+    server.current_tokens().token(&users, (name, password)).ok_or(Status::WRONG_LOGIN)
 }
 
 pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {

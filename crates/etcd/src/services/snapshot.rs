@@ -61,7 +61,8 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
     let beginning = async {
         let asked = if is_led { Consistency::Linearizable } else { consistency };
         let backup = server.api.back_up(asked).await?;
-        let may_have_all = |known: &Known| known.user.may_back_up();
+        let users = server.api.roster().users();
+        let may_have_all = |known: &Known| users.as_operator(known).user.may_back_up();
         if call.user()?.1.is_some_and(|known| !may_have_all(&known)) {
             check_only_versioned(call, consistency).await?;
         }

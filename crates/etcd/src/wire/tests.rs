@@ -3,6 +3,8 @@
 use super::*;
 use crate::messages::{Filter, LeaseResponse, ResponseHeader, WatchRequest};
 
+const LIMITS: TxnLimits = TxnLimits::DEFAULT;
+
 const TXN: &[u8] =
     b"\n\r\x08\x03\x10\x02\x1a\x01k0\x00\x82\x04\x01l\x12\x15\x12\x13\n\x01k\x12\x01v\
     \x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01 \x01\x1a\x0b\n\t\n\x01k\x18\x05(\x02h\t";
@@ -16,15 +18,15 @@ const TXN_JSON: &str = concat!(
 
 #[test]
 fn a_transaction_is_the_same_in_protobuf_and_in_json() {
-    let txn = Format::Protobuf.decode_txn(TXN.into()).unwrap();
+    let txn = Format::Protobuf.decode_txn(TXN.into(), LIMITS).unwrap();
     assert_eq!(Format::Protobuf.encode(&txn).slice(5..), TXN);
     assert_eq!(Format::Json.encode(&txn), TXN_JSON);
-    assert_eq!(Format::Json.decode_txn(TXN_JSON.into()), Ok(txn));
+    assert_eq!(Format::Json.decode_txn(TXN_JSON.into(), LIMITS), Ok(txn));
 }
 
 #[test]
 fn a_message_is_measured_without_being_written() {
-    let mut txn = Format::Protobuf.decode_txn(TXN.into()).unwrap();
+    let mut txn = Format::Protobuf.decode_txn(TXN.into(), LIMITS).unwrap();
     txn.compare[0].value = Some(vec![0; 100_000].into());
     for format in [Format::Protobuf, Format::Json, Format::JsonLines] {
         let written = format.encode(&txn).len();
@@ -54,15 +56,15 @@ fn a_line_of_json_has_no_zeros_and_its_numbers_as_strings() {
 #[test]
 fn every_beginning_of_a_transaction_is_refused_or_is_a_shorter_one() {
     let whole =
-        (0..TXN.len()).filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into()).is_ok());
+        (0..TXN.len()).filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into(), LIMITS).is_ok());
     assert_eq!(whole.collect::<Vec<_>>(), [0, 15, 38]);
 }
 
 #[test]
 fn operations_are_counted_before_they_take_memory() {
-    let empty = |count| Format::Protobuf.decode_txn(b"\x12\0".repeat(count).into());
-    assert_eq!(empty(TXN_OPS_TOTAL_MAX).unwrap().success.len(), TXN_OPS_TOTAL_MAX);
-    assert!(empty(TXN_OPS_TOTAL_MAX + 1).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
-    let json = format!("{{\"success\":[{}{{}}]}}", "{},".repeat(JSON_VALUES_MAX));
-    assert!(Format::Json.decode_txn(json.into()).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
+    let empty = |count| Format::Protobuf.decode_txn(b"\x12\0".repeat(count).into(), LIMITS);
+    assert_eq!(empty(LIMITS.total()).unwrap().success.len(), LIMITS.total());
+    assert!(empty(LIMITS.total() + 1).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
+    let json = format!("{{\"success\":[{}{{}}]}}", "{},".repeat(JSON_VALUES_PER_OP * LIMITS.total()));
+    assert!(Format::Json.decode_txn(json.into(), LIMITS).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
 }

@@ -70,7 +70,6 @@ impl Login {
             Given::Bearer(password) => self.logins.bearer(&users, password),
         };
         found.ok_or_else(|| {
-            self.note_failure(&users, &given, peer);
             let detail = "This node requires a valid user name and password. Send them with HTTP \
                           Basic authentication, as curl does with -u default:PASSWORD.";
             Problem::new(ProblemKind::Unauthorized, detail)
@@ -78,9 +77,12 @@ impl Login {
         })
     }
 
-    fn note_failure(&self, users: &Users, given: &Given, peer: &Peer) {
+    /// Records in the audit log that [`Login::check`] has rejected a request.
+    pub(super) fn note_failure(&self, headers: &HeaderMap, peer: &Peer) {
+        let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
+        let users = self.users();
         let names = &peer.certified_names;
-        let (record, user) = match (given, users.certified(names)) {
+        let (record, user) = match (&given, users.certified(names)) {
             (Given::Basic { user, .. }, _) => {
                 (Record::new(Subject::Login, "password"), users.existing_name(user))
             }

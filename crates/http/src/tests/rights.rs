@@ -186,6 +186,28 @@ fn a_node_that_is_behind_does_nothing_in_the_cluster_for_a_removed_password() {
 }
 
 #[test]
+fn a_node_that_is_behind_catches_up_before_it_rejects_a_password() {
+    for (login, status) in
+        [(ANN, 200), ("Authorization: Bearer pw", 200), ("Authorization: Bearer wrong", 401)]
+    {
+        let (change, known) = watch::channel(users(&[]));
+        let mut world = world_with(known);
+        world.node.catch_up =
+            Box::new(move || change.send(users(&[("ann", "on >pw +info")])).unwrap());
+        assert_eq!(world.send("GET /v1/node", &[login], b"").status, status, "{login}");
+    }
+}
+
+#[test]
+fn probes_for_etcd_need_no_login_and_only_readiness_needs_a_leader() {
+    let mut world = world("");
+    let probes = ["GET /livez/serializable_read", "GET /readyz/linearizable_read"];
+    assert_eq!(probes.map(|line| world.get(line).status), [200, 200]);
+    world.node.failure = Some(Error::not_applied("no leader is known"));
+    assert_eq!(probes.map(|line| world.get(line).status), [200, 503]);
+}
+
+#[test]
 fn monitoring_logs_in_without_a_leader() {
     let mut world = world("+info");
     world.node.failure = Some(Error::not_applied("no leader is known"));

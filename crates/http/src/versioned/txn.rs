@@ -3,7 +3,6 @@
 use axum::extract::Request;
 use axum::response::Response;
 use quorate_api::Consistency;
-use quorate_api::limits::TXN_OPS_TOTAL_MAX;
 use quorate_api::versioned::{
     Compact, Compare, CompareOp, CompareTarget, DeleteRange, Op, OpResponse, Put, RangeRequest,
     Refusal, Request as _, Txn, TxnResponse,
@@ -21,8 +20,8 @@ use crate::{answer, idempotency, json, query};
 
 const EXPECTED: &str =
     r#"{"if":[{"key":"a","version":0}],"then":[{"put":{"key":"a","value":"1"}}]}"#;
-/// Objects and lists in a body. The largest transaction has fewer.
-const CONTAINERS_MAX: usize = 8 * TXN_OPS_TOTAL_MAX;
+/// No condition or operation has more JSON objects and lists than this.
+const CONTAINERS_PER_OP: usize = 8;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -196,8 +195,9 @@ fn containers(json: &[u8]) -> usize {
 pub(super) async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
-    let decode = |held: &HeldBody| {
-        if containers(&held.bytes) > CONTAINERS_MAX {
+    let containers_max = CONTAINERS_PER_OP * client.txn_limits.total();
+    let decode = move |held: &HeldBody| {
+        if containers(&held.bytes) > containers_max {
             return Err(Refusal::TooManyOps.into());
         }
         let txn = json::parse::<Transaction>(held, EXPECTED)?.checked()?;

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use quorate_api::command::{self, Family};
-use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_api::limits::{TXN_OPS_TOTAL_MAX, VALUE_BYTES_MAX};
 use quorate_api::versioned::parse::{self, Lease};
 use quorate_api::versioned::{Footprint, ImportStep, KeyRange};
 use quorate_api::{Args, CommandId as Id};
@@ -20,6 +20,8 @@ use crate::store::Store;
 const KEY_BYTES: usize = 512;
 /// The most keys of a range that are measured here. A trial measures larger ranges.
 const KEYS_MAX: usize = 64;
+/// The most ranges of a command that are measured here. A trial measures longer transactions.
+const RANGES_MAX: usize = TXN_OPS_TOTAL_MAX;
 
 /// Calls `need` with the records that the arguments name.
 pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
@@ -68,6 +70,9 @@ pub(crate) fn memory_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
     let footprint = Footprint::of(id, args);
     let bound = |range: &KeyRange| bytes_in_memory(store, range).unwrap_or(u64::MAX);
     let ranges = footprint.ranges.iter().filter(|it| !it.range.is_single());
+    if ranges.clone().count() > RANGES_MAX {
+        return u64::MAX;
+    }
     let kept = footprint.kept_values.iter().map(|key| value_bytes(store, key));
     let sum = ranges.map(|it| bound(&it.range)).chain(kept).fold(0, u64::saturating_add);
     if footprint.has_history { u64::MAX } else { sum }

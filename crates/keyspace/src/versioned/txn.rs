@@ -6,17 +6,39 @@
 
 use std::cmp::Ordering;
 
-use quorate_api::Reply;
 use quorate_api::versioned::{
-    Compare, CompareOp, CompareTarget, DeleteRange, DeleteRangeResponse, Op, OpResponse, Put,
-    PutResponse, RangeRequest, RangeResponse, Refusal, Response as _, Txn, TxnResponse,
+    Compare, CompareOp, CompareTarget, DeleteRange, DeleteRangeResponse, LONG_TXN_FORMAT, Op,
+    OpResponse, Put, PutResponse, RangeRequest, RangeResponse, Ranges, Refusal, Response as _, Txn,
+    TxnLimits, TxnResponse, parse,
 };
+use quorate_api::{Args, Reply};
+use quorate_engine::EngineError;
 
 use super::layout::{self, Head};
 use super::view::{Order, View, continue_if};
 use super::writer::Writer;
 use super::{lease, range};
 use crate::context::stop::{Outcome, Stop};
+
+/// The error before [`LONG_TXN_FORMAT`]. It must not change, because the reply to a request with an
+/// idempotency key is replicated state.
+const TOO_MANY_OPS_IN_OLDER_FORMATS: &str = "too many operations in txn request; the limits are \
+    128 in a branch, 2048 in all, and 12 levels";
+
+/// Parses VKV.TXN with the limits of the cluster format, which is read only for a long transaction.
+pub(super) fn parse_in_format(
+    args: Args<'_>,
+    format: impl FnOnce() -> Result<u64, EngineError>,
+) -> Result<Txn, Stop> {
+    let parsed = parse::txn_within(args, TxnLimits::DEFAULT);
+    if !matches!(parsed, Err(Refusal::TooManyOps)) {
+        return Ok(parsed?);
+    }
+    if format()? < LONG_TXN_FORMAT {
+        return Err(Reply::err(TOO_MANY_OPS_IN_OLDER_FORMATS).into());
+    }
+    Ok(parse::txn(args)?)
+}
 
 /// The branch that a transaction takes, and those of the transactions in it.
 struct Path<'a> {
@@ -66,13 +88,13 @@ impl<'a> Path<'a> {
 
     /// Refuses what can't be executed. Puts are checked before reads, as in etcd.
     fn check(&self, view: &View<'_>) -> Result<(), Stop> {
-        let mut deleted = Vec::new();
+        let mut deleted = Ranges::default();
         self.each(&mut |op| match op {
             Op::DeleteRange(delete) => {
-                deleted.push(&delete.range);
+                deleted.insert(&delete.range);
                 Ok(())
             }
-            Op::Put(put) if keeps_any(put) && deleted.iter().any(|it| it.contains(&put.key)) => {
+            Op::Put(put) if keeps_any(put) && deleted.contains(&put.key) => {
                 Err(Refusal::KeyNotFound.into())
             }
             Op::Put(put) => check_key(view, put).and_then(|()| check_lease(view, put)),

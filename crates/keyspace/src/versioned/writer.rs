@@ -2,11 +2,12 @@
 //! record, the history, and the index of keys attached to leases.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
-use quorate_api::versioned::{KeyRange, KeyValue, Put};
+use quorate_api::versioned::{KeyRange, KeyValue, Put, Ranges};
 use quorate_engine::{EngineError, Found, Reader as _};
 
 use super::VERSIONED_KEYS;
@@ -26,7 +27,6 @@ const CHANGE_BYTES: usize = 96;
 struct Pending {
     action: Action,
     key: Bytes,
-    record: Bytes,
     /// The length of the record that it has moved into the history.
     replaced_bytes: usize,
 }
@@ -56,7 +56,9 @@ pub(super) struct Writer<'a> {
     timestamp_ms: u64,
     pending: Vec<Pending>,
     /// Where the pending changes have deleted keys.
-    deleted: Vec<KeyRange>,
+    deleted: Ranges,
+    /// The records of the keys that the pending changes have put and then deleted.
+    deleted_puts: BTreeMap<Bytes, Bytes>,
     reply_bytes: Cell<usize>,
 }
 
@@ -70,7 +72,8 @@ impl<'a> Writer<'a> {
             timestamp_ms: on.now_ms,
             store: on.store,
             pending: Vec::new(),
-            deleted: Vec::new(),
+            deleted: Ranges::default(),
+            deleted_puts: BTreeMap::new(),
             reply_bytes: Cell::new(0),
         }
     }
@@ -112,7 +115,7 @@ impl<'a> Writer<'a> {
         let record = head.record(kept.unwrap_or(&put.value));
         let past = layout::past(&put.key, revision);
         // If this revision has deleted the key, the history already has what was there before.
-        let may_be_known = self.deleted.iter().any(|range| range.contains(&put.key));
+        let may_be_known = self.deleted.contains(&put.key);
         if !(may_be_known && self.store.metered().get(past.as_slice())?.is_some()) {
             self.store.put(past.as_slice(), old.clone().unwrap_or_default())?;
         }
@@ -122,7 +125,6 @@ impl<'a> Writer<'a> {
         self.pending.push(Pending {
             action: if old.is_some() { Action::Updated } else { Action::Created },
             key: put.key.clone(),
-            record: Bytes::new(),
             replaced_bytes: old.as_ref().map_or(0, Bytes::len),
         });
         let old = old.filter(|_| put.prev_kv);
@@ -142,7 +144,7 @@ impl<'a> Writer<'a> {
         })?;
         let count = doomed.len();
         if count > 0 {
-            self.deleted.push(range.clone());
+            self.deleted.insert(range);
         }
         doomed.into_iter().try_for_each(|one| self.delete(one))?;
         Ok(count)
@@ -156,9 +158,7 @@ impl<'a> Writer<'a> {
             // This revision also put the key. Keep that value with the put, or its event would lose
             // it.
             let record = self.get(&key)?.map(Found::into_bytes).unwrap_or_default();
-            if let Some(put) = self.pending.iter_mut().rfind(|change| change.key == key) {
-                put.record = record;
-            }
+            self.deleted_puts.insert(key.clone(), record);
             replaced_bytes = 0;
             self.store.delete(present.as_slice())?;
         } else {
@@ -166,8 +166,7 @@ impl<'a> Writer<'a> {
         }
         self.move_lease(&key, head.lease, 0)?;
         self.state.keys -= 1;
-        let record = Bytes::new();
-        self.pending.push(Pending { action: Action::Deleted, key, record, replaced_bytes });
+        self.pending.push(Pending { action: Action::Deleted, key, replaced_bytes });
         Ok(())
     }
 
@@ -192,7 +191,12 @@ impl<'a> Writer<'a> {
     pub(super) fn end_revision(&mut self) -> Result<(), EngineError> {
         let count = self.pending.len();
         for (number, pending) in (0..).zip(self.pending.drain(..)) {
-            let Pending { action, key, record, replaced_bytes } = &pending;
+            let Pending { action, key, replaced_bytes } = &pending;
+            // Invariant: a revision puts each key at most once.
+            let record: &[u8] = match self.deleted_puts.get(key) {
+                Some(record) if !matches!(action, Action::Deleted) => record,
+                _ => &[],
+            };
             let change = Change {
                 action: *action,
                 is_last: number as usize + 1 == count,
@@ -205,7 +209,8 @@ impl<'a> Writer<'a> {
             let place = layout::change(self.state.revision, number);
             self.store.put_with(place.as_slice(), |out| change.encode(out))?;
         }
-        self.deleted.clear();
+        self.deleted = Ranges::default();
+        self.deleted_puts.clear();
         Ok(())
     }
 

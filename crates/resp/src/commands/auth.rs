@@ -1,8 +1,10 @@
-//! Implements the AUTH command.
+//! Implements the AUTH command, and delays a failing login until the node has caught up.
 
-use quorate_api::acl::{DEFAULT_USER, Proof};
-use quorate_api::{Args, Reply};
+use quorate_api::acl::{DEFAULT_USER, LOGIN_WAIT_MAX, Proof, catch_up_for_login};
+use quorate_api::{Args, CommandId as Id, Reply, Spec};
 
+use super::hello;
+use crate::blocked::Blocked;
 use crate::error;
 use crate::session::Session;
 
@@ -17,6 +19,34 @@ impl Session {
             3 => self.prove(args.at(0), args.at(1), args.at(2)),
             _ => Reply::syntax(),
         }
+    }
+
+    /// Blocks the connection and returns true if the command would fail for credentials that this
+    /// node may not have applied yet. The command is then executed again, without another wait.
+    pub(crate) fn waits_for_new_users(&mut self, spec: &Spec, args: Args<'_>) -> bool {
+        let has_waited = std::mem::take(&mut self.access.has_waited);
+        if has_waited || !self.has_unknown_credentials(spec, args) || self.server.is_front() {
+            return false;
+        }
+        let barrier = self.server.api().catch_up();
+        let timeout = self.server.env.clock.sleep(LOGIN_WAIT_MAX);
+        self.blocked = Blocked::Login(Box::pin(catch_up_for_login(barrier, timeout)));
+        self.access.has_waited = true;
+        true
+    }
+
+    fn has_unknown_credentials(&self, spec: &Spec, args: Args<'_>) -> bool {
+        let credentials = match (spec.id, args.len()) {
+            (Id::Auth, 2) if self.needs_no_password() => return true,
+            (Id::Auth, 2) => Some((DEFAULT_USER, args.at(1))),
+            (Id::Auth, 3) => Some((args.at(1), args.at(2))),
+            (Id::Hello, _) => hello::credentials(args),
+            _ => None,
+        };
+        let Some((user, password)) = credentials else {
+            return !self.access.is_known() && !self.certified_names.is_empty();
+        };
+        self.server.logins.named(&self.server.users(), user, password).is_none()
     }
 
     fn needs_no_password(&self) -> bool {

@@ -109,6 +109,9 @@ impl Session {
         }
         self.profile.command.set(Some(spec));
         self.profile.subcommand.set(subcommand.map(|row| row.name));
+        if self.waits_for_new_users(spec, args) {
+            return Flow::Later;
+        }
         if !self.access.is_known() && !spec.flags.has(Flags::NO_AUTH) {
             return self.refuse(spec, of, Ok(error::no_auth()));
         }

@@ -6,7 +6,7 @@ use quorate_api::versioned::{
     Changes, EventKind, Import, ImportStep, ImportedLease, KeyRange, KeyValue, LeaseGrant,
     LeaseKeepAlive, LeaseTimeToLive, Put, RangeRequest, Refusal, Request as _, Txn,
 };
-use quorate_keyspace::{depends_only_on_its_keys, written_keys};
+use quorate_keyspace::{CLUSTER_FORMAT, depends_only_on_its_keys, written_keys};
 
 use crate::versioned::node::{Node, call};
 
@@ -206,5 +206,19 @@ fn other_reads_may_overtake_a_write_of_versioned_keys_and_reads_of_them_overtake
     for line in ["VKV.RANGE k", "VKV.TXN THEN RANGE k", "VKV.CHANGES k", "VKV.LEASE TTL 1"] {
         let call = call(line);
         assert!(!depends_only_on_its_keys(call.spec, call.args.as_args()), "{line}");
+    }
+}
+
+#[test]
+fn a_long_transaction_gets_the_released_error_until_the_cluster_format_allows_it() {
+    let released = "too many operations in txn request; the limits are 128 in a branch, 2048 in \
+                    all, and 12 levels";
+    for (op, count) in [(" THEN DEL k", 129), (" THEN RANGE k", 129), (" THEN RANGE k", 3000)] {
+        let mut node = Node::in_memory();
+        let line = format!("VKV.TXN{}", op.repeat(count));
+        node.entry(|keyspace| keyspace.system_put(CLUSTER_FORMAT, vec![4].into()).unwrap());
+        assert_eq!(node.say(&line), Reply::err(released));
+        node.entry(|keyspace| keyspace.system_put(CLUSTER_FORMAT, vec![5].into()).unwrap());
+        assert_eq!(Txn::parse(node.say(&line)).unwrap().responses.len(), count);
     }
 }

@@ -139,6 +139,7 @@ fn settings() -> Settings {
         scrub_every: Duration::from_secs(86_400),
         patience: Duration::from_secs(3),
         busy_reply_threshold: Duration::from_secs(5),
+        txn_limits: quorate_api::versioned::TxnLimits::DEFAULT,
     }
 }
 
