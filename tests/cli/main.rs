@@ -10,6 +10,7 @@
 
 mod cluster;
 mod config;
+mod connection;
 mod demo;
 mod development_build;
 mod directory;
@@ -18,3 +19,4 @@ mod newcomer;
 mod process;
 mod stopping;
 mod usage;
+mod users;

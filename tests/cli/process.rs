@@ -21,7 +21,7 @@ pub(crate) fn quorate() -> Command {
             command.env_remove(name);
         }
     }
-    command.stdin(Stdio::null());
+    command.env("QUORATE_CONNECTION", "off").stdin(Stdio::null());
     command
 }
 

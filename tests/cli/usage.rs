@@ -56,6 +56,17 @@ fn what_is_missing_is_asked_for() {
 }
 
 #[test]
+fn backups_are_listed_at_the_location_in_the_configuration_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("node.toml");
+    std::fs::write(&file, format!("backup-to = '{}'", dir.path().display())).unwrap();
+    let ended = run(&["backup", "list", "--config", file.to_str().unwrap()]);
+    assert!(ended.out.contains("has no backups"), "{ended:?}");
+    let ended = run(&["backup", "list"]);
+    assert!(ended.code == Some(2) && ended.err.contains("sets backup-to"), "{ended:?}");
+}
+
+#[test]
 fn listening_for_strangers_without_a_secret_is_refused() {
     let err = refused(&["--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:7400"]);
     assert!(err.contains("--password-file") && err.contains("--cluster-secret-file"), "{err}");

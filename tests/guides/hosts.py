@@ -171,12 +171,12 @@ class Cluster:
                 shutil.copy(self.n1.path(path), host.path(path))
 
     def create(self, serve: Command | None = None, *, zones: bool = False) -> None:
-        """Follows deploy.md to start three nodes, configure the shell, and write the key `greeting`."""
+        """Follows deploy.md to start three nodes, save the connection, and write the key `greeting`."""
         serve = serve or self.deploy["--bootstrap-expect"]
         for host, letter in zip(self.initial, "abc", strict=True):
             host.start(serve.plus(f"--zone eu-1{letter}") if zones else serve)
-        self.run(self.deploy["export QUORATE_ADDR"])
-        self.run(self.deploy["export QUORATE_PASSWORD_FILE"])
+        self.n1.wait()
+        self.run(self.deploy["connection save"])
         self.expect_voters("n1 n2 n3")
         self.run(self.deploy["set greeting"])
 

@@ -220,8 +220,8 @@ def lose_a_region(cluster: Cluster, page: Page) -> None:
     standby.stop()
     standby.run(page["--take-over"])
     standby.start()
-    cluster.run(page["export"])
     expect_greeting(standby)
+    cluster.run(page["connection save"])
     join(us2, "us-1b")
     join(us3, "us-1c")
     cluster.expect_voters("standby us2 us3")
@@ -329,8 +329,11 @@ def upgrade(cluster: Cluster, page: Page) -> None:
 
 def users(cluster: Cluster, page: Page) -> None:
     cluster.create()
-    first_words = [cluster.run(command).partition(" ")[0] for command in page.commands]
-    assert first_words == ["OK", "", "OK", "hello", "NOPERM", "hello"]
+    outputs = {command: cluster.run(command) for command in page.commands}
+    assert "application, keys shop:*" in outputs[page["user list"]]
+    assert outputs[page["^curl"]] == "hello"
+    assert outputs[page["^redis-cli"]].startswith("NOPERM")
+    assert "reports" not in cluster.run("quorate user list")
 
 
 def slow_commands(cluster: Cluster, page: Page) -> None:

@@ -301,6 +301,7 @@ fn status_can_be_watched_and_the_doctor_finds_what_is_wrong() {
     let mut cluster = Cluster::of(3);
     let addr = cluster.addr(0).to_owned();
     let mut watch = std::process::Command::new(binary())
+        .env("QUORATE_CONNECTION", "off")
         .args(["status", "--watch", "--output", "json", "--addr", &addr])
         .stdout(std::process::Stdio::piped())
         .spawn()

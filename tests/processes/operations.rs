@@ -77,6 +77,7 @@ fn the_commands_for_operators_work() {
         .args(["-eu", "-c", &script])
         .current_dir(dir.path())
         .env("PATH", path)
+        .env("QUORATE_CONNECTION", "off")
         .stdin(Stdio::null())
         .stdout(output.try_clone().unwrap())
         .stderr(output)

@@ -89,6 +89,7 @@ impl Recipe {
         }
         let child = command
             .env("NO_COLOR", "1")
+            .env("QUORATE_CONNECTION", "off")
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::piped())
             .stdout(log.try_clone().unwrap())

@@ -77,7 +77,7 @@ pub(crate) fn command(args: &[&str]) -> Command {
             command.env_remove(name);
         }
     }
-    command.args(args);
+    command.env("QUORATE_CONNECTION", "off").args(args);
     command
 }
 

@@ -58,6 +58,7 @@ pub(crate) fn run(command: &[&str], input: &str, limit: Duration) -> Said {
     let mut child = Command::new(command[0])
         .args(&command[1..])
         .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("QUORATE_CONNECTION", "off")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

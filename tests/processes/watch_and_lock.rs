@@ -105,6 +105,7 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     let signalled = "trap 'exit 9' USR1; kill -USR1 $PPID; while :; do sleep 0.05; done";
     assert_eq!(lock(&["--", "sh", "-c", signalled]).code, Some(9));
     let mut nohup = std::process::Command::new("nohup");
+    nohup.env("QUORATE_CONNECTION", "off");
     nohup.args([binary(), "lock", "job", "--addr", addr, "--", "sh", "-c"]);
     assert!(nohup.arg("kill -HUP $PPID $$").output().unwrap().status.success());
     assert_eq!(lock(&["--", "/no/such/program"]).code, Some(127));

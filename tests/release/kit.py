@@ -28,6 +28,9 @@ JOBS = int(os.environ.get("RELEASED_JOBS", "4"))
 RESERVATIONS: list[socket.socket] = []
 Result = TypeVar("Result")
 
+# No check may reach the cluster in the developer's saved connection.
+os.environ["QUORATE_CONNECTION"] = "off"
+
 
 def home():
     """A temporary folder that goes away with the program (unless RELEASED_KEEP is set)."""

@@ -116,6 +116,8 @@ impl CommandLine {
                 command.env_remove(&name);
             }
         }
+        // No test may reach the cluster in the developer's saved connection.
+        command.env("QUORATE_CONNECTION", "off");
         command.args(arguments);
         command.envs(self.unprinted_variables.iter().chain(&self.variables).cloned());
         Ok(command)

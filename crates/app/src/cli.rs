@@ -1,6 +1,8 @@
 //! Parses the command line. This module builds the clap commands from the flag tables, and returns
 //! the parsed flags as one layer of raw settings.
 
+mod overview;
+
 use std::ffi::OsString;
 
 use clap::builder::PossibleValuesParser;
@@ -34,7 +36,9 @@ pub(crate) enum Use {
 
 /// All commands.
 pub(crate) fn tree(purpose: Use) -> Command {
+    let commands = top_level(purpose);
     Command::new("quorate")
+        .help_template(overview::template(&commands))
         .version(env!("CARGO_PKG_VERSION"))
         .about("A distributed, fault-tolerant, durable, linearizable key-value store")
         .after_help("To try a three-node cluster on this host, run: quorate demo")
@@ -42,7 +46,7 @@ pub(crate) fn tree(purpose: Use) -> Command {
         .arg_required_else_help(true)
         .disable_help_subcommand(purpose != Use::Parse)
         .max_term_width(100)
-        .subcommands(top_level(purpose))
+        .subcommands(commands)
 }
 
 /// The commands in the order of the tables. A group has the place of its first command.
@@ -76,7 +80,7 @@ fn group(name: &'static str) -> Command {
 
 fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) -> Command {
     let command = Command::new(name).about(table.about).after_long_help(table.after);
-    table.families.iter().fold(command, |command, family| {
+    let command = table.families.iter().fold(command, |command, family| {
         let arg = |flag: &'static Flag| {
             // clap has headings of its own for words and for `--help`, and would show them twice.
             let has_heading = flag.kind != ValueKind::Word && family.heading != "Options";
@@ -84,7 +88,11 @@ fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) ->
             offered(flag, arg(table, flag), purpose).help_heading(heading)
         };
         command.args(family.flags.iter().map(arg))
-    })
+    });
+    command.args(table.flag("output").map(|output| {
+        let json = Arg::new("json").long("json").action(ArgAction::SetTrue);
+        json.conflicts_with(output.name).help("Short for --output json")
+    }))
 }
 
 /// The beginning of a flag's help, for `-h`: up to the first full stop or colon.
@@ -146,11 +154,16 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     {
         *word = "--version".into();
     }
+    // For an unknown `restore`, clap would suggest `recover`, which can lose writes.
+    let command_at = if args.get(1).is_some_and(|word| word == "help") { 2 } else { 1 };
+    if args.get(command_at).is_some_and(|word| word == "restore") {
+        args.insert(command_at, "backup".into());
+    }
     if args.get(1).is_some_and(|word| word == "config") {
         match args.get(2).map(|word| word.to_str().unwrap_or_default()) {
             Some("show" | "set" | "reset" | "-h" | "--help") => {}
-            // As in Redis.
-            Some("get") => drop(args.splice(2..3, ["show".into()])),
+            // As in Redis, and as in the other groups of commands.
+            Some("get" | "list") => drop(args.splice(2..3, ["show".into()])),
             None => args.push("show".into()),
             // `config --addr A set ...` must fail, and not look like a search for "set".
             Some(_) if args.iter().any(|word| word == "set" || word == "reset") => {}
@@ -223,6 +236,9 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
             layer.put(flag.name, values.join(if flag.is_many { REST_SEPARATOR } else { "," }));
         }
     }
+    if table.flag("output").is_some() && matches.get_flag("json") {
+        layer.put("output", "json");
+    }
     layer
 }
 
@@ -251,6 +267,15 @@ mod tests {
         for purpose in [Use::Parse, Use::Complete, Use::Read] {
             tree(purpose).debug_assert();
         }
+    }
+
+    #[test]
+    fn restore_config_list_and_json_are_aliases() {
+        assert_eq!(parsed(&["quorate", "restore", "f"]).unwrap().table.name, "backup restore");
+        let Invocation { table, flags } = parsed(&["quorate", "config", "list", "--json"]).unwrap();
+        assert_eq!(table.name, "config show");
+        assert_eq!((flags.get("name"), flags.get("output")), (None, Some("json")));
+        assert!(parsed(&["quorate", "status", "--json", "--output", "table"]).is_err());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod cache;
 pub(crate) mod config;
+pub(crate) mod connection;
 pub(crate) mod data;
 pub(crate) mod destination;
 pub(crate) mod doctor;
@@ -18,5 +19,6 @@ pub(crate) mod recover;
 pub(crate) mod shard;
 pub(crate) mod shell;
 pub(crate) mod status;
+pub(crate) mod user;
 pub(crate) mod versioned;
 pub(crate) mod watch;

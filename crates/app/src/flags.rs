@@ -7,6 +7,7 @@ mod cache;
 #[cfg(test)]
 mod chart;
 mod config;
+pub(crate) mod connection;
 mod data;
 mod demo;
 mod doctor;
@@ -28,6 +29,7 @@ mod shared;
 mod shell;
 mod status;
 pub(crate) mod table;
+mod user;
 mod versioned;
 
 use self::table::CommandTable;
@@ -102,6 +104,9 @@ pub(crate) const DEMO: &CommandTable = &demo::TABLE;
 /// All commands.
 pub(crate) const COMMANDS: &[&CommandTable] = &[
     SERVE,
+    &connection::SAVE,
+    &connection::SHOW,
+    &connection::FORGET,
     GET,
     SET,
     DEL,
@@ -122,6 +127,10 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &member::TRANSFER,
     &member::REPLACE,
     &member::POLICY,
+    &user::LIST,
+    &user::ADD,
+    &user::CHANGE,
+    &user::REMOVE,
     SHARD_LIST,
     &shard_plan::TABLE,
     &shard::GROW,
@@ -155,6 +164,8 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 ];
 /// Commands with the same first word, and what they are for.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
+    ("connection", "Saves the address and login that other commands use by default"),
+    ("user", "Lists, adds, changes and removes users"),
     ("member", "Shows and changes the members of a cluster"),
     ("shard", "Shows, splits and moves the shards of a cluster"),
     ("cache", "Limits eviction to certain key prefixes or databases"),

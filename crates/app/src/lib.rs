@@ -19,8 +19,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use commands::{
-    backup, cache, config, data, doctor, export, health, import, inspect, member, recover, shell,
-    status, versioned,
+    backup, cache, config, connection, data, doctor, export, health, import, inspect, member,
+    recover, shell, status, user, versioned,
 };
 use failure::Failure;
 
@@ -80,6 +80,10 @@ pub fn run(version: &'static str) -> ExitCode {
         name if name.starts_with("member ") => member::run(table, invocation.flags, &mut out),
         name if name.starts_with("config ") => config::run(table, invocation.flags, &mut out),
         name if name.starts_with("cache ") => cache::run(table, invocation.flags, &mut out),
+        name if name.starts_with("user ") => user::run(table, invocation.flags, &mut out),
+        name if name.starts_with("connection ") => {
+            connection::run(table, invocation.flags, &mut out)
+        }
         "backup create" => backup::create(invocation.flags, &mut out),
         "backup list" => backup::list(invocation.flags, &mut out),
         "backup log" => backup::log::run(invocation.flags, &mut out),

@@ -164,7 +164,7 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let missing = || Failure::usage("specify a directory or s3://BUCKET/PREFIX");
+    let missing = || Failure::usage(state::NO_LOCATION);
     let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
     let mut counter = Counter::new(&*destination);
     let backups = place::backups_in(&*destination)?;

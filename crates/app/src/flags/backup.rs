@@ -17,12 +17,17 @@ const INPUT: Flag = Flag::word(
 .offer(Offer::File);
 const NODE_CONFIG: Flag = Flag::file(
     "config",
-    "A node's configuration file. Only its S3 settings and backup-key-file are used.",
+    "A node's configuration file. Only its backup and S3 settings are used.",
 )
 .on_command_line_only();
-const PLACE: Flag =
-    Flag::word("place", "PLACE", "The backup location, either a directory or s3://BUCKET/PREFIX.")
-        .offer(Offer::Directory);
+const PLACE: Flag = Flag::word(
+    "place",
+    "PLACE",
+    "The backup location, either a directory or s3://BUCKET/PREFIX. Default: backup-to in the \
+     --config file.",
+)
+.offer(Offer::Directory)
+.optional();
 pub(super) const BEFORE: Flag = Flag::value(
     "before",
     "INDEX",
@@ -35,8 +40,9 @@ pub(super) const BEFORE: Flag = Flag::value(
 pub(super) const UNTIL: Flag = Flag::value(
     "until",
     "TIME",
-    "Recover the state at this point in time from the log archive. The timestamp must include a \
-     time zone, as in 2026-12-30T14:02:07Z. Specify `end` for the latest archived state.",
+    "Recover the state at this point in time from the log archive. Specify an age such as 5m, a \
+     timestamp with a time zone such as 2026-12-30T14:02:07Z, or `end` for the latest archived \
+     state.",
 )
 .offer(Offer::Also(&["end"]))
 .on_command_line_only();

@@ -21,8 +21,8 @@ const AFTER_CHANGE: &str = "All reachable members validate the value first. If a
 pub(super) const SHOW: CommandTable = CommandTable {
     name: "config show",
     about: "Shows the value and source of each setting, and any differences between members",
-    after: "`quorate config` is short for this command. You can connect to any member, which then \
-        queries the other members.",
+    after: "`quorate config` and `quorate config list` are aliases of this command. You can \
+        connect to any member, which then queries the other members.",
     env_prefix: "QUORATE_",
     families: &[
         Family {

@@ -5,8 +5,7 @@ use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "recover",
-    about: "Creates a new single-node cluster from a surviving data directory after a permanent \
-        loss of quorum",
+    about: "Creates a new cluster from a surviving node after a permanent loss of quorum",
     after: "Recovery can lose acknowledged writes. If you can bring a majority of the voters \
         back, restart those nodes instead.\n\n\
         The node must be stopped. First run the command with --dry-run on every surviving node. \

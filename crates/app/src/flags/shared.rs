@@ -28,7 +28,7 @@ pub(super) const DRY_RUN: Flag =
 pub(super) const ADDR: Flag = Flag::list(
     "addr",
     "HOST[:PORT]",
-    "The HTTP address of a node. With a comma-separated list, the command uses the first \
+    "The HTTP address or URL of a node. With a comma-separated list, the command uses the first \
      available node.",
 )
 .default("127.0.0.1:7400");
@@ -36,7 +36,7 @@ pub(super) const ADDR: Flag = Flag::list(
 pub(super) const REDIS_ADDR: Flag = Flag::list(
     "addr",
     "HOST[:PORT]",
-    "The Redis address of a node. With a comma-separated list, the command uses the first \
+    "The Redis address or URL of a node. With a comma-separated list, the command uses the first \
      available node.",
 )
 .default("127.0.0.1:7400");

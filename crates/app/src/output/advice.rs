@@ -85,6 +85,10 @@ impl Advice {
     fn lacked_by(&self, command: &str) -> String {
         let words = ["quorate"].into_iter().chain(command.split(' ')).map(OsString::from);
         let Ok(cli::Invocation { table, flags }) = cli::parse(words) else { return String::new() };
+        // Without a location, `backup list` and `backup log` are only mentioned.
+        if table.flag("place").is_some() && flags.get("place").is_none() {
+            return String::new();
+        }
         let lacks =
             |name| is_client(table) && table.flag(name).is_some() && flags.get(name).is_none();
         self.0.iter().filter(|(name, _)| lacks(name)).flat_map(|(_, words)| [" ", words]).collect()

@@ -12,6 +12,11 @@ pub(crate) fn default_limit() -> u64 {
     available(Path::new("/")).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }
 
+/// Returns `percent` of the available memory, or `None` if the memory size is unknown.
+pub(crate) fn share(percent: u64) -> Option<u64> {
+    available(Path::new("/")).map(|bytes| bytes.saturating_mul(percent) / 100)
+}
+
 /// The memory above which the kernel kills this process. An explicit setting may exceed
 /// `memory.high`, as earlier releases allowed.
 pub(crate) fn in_all() -> u64 {

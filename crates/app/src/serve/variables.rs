@@ -3,6 +3,7 @@
 
 use crate::commands::versioned::lock::VARIABLES;
 use crate::flags::{COMMANDS, SERVE};
+use crate::settings::tool::saved;
 
 /// The ones of this process. Each comes with the variable that was probably meant, if there is one.
 pub(crate) fn strange() -> Vec<String> {
@@ -25,6 +26,7 @@ fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
             && !name.starts_with("QUORATE_PORT")
             && !name.starts_with("QUORATE_TEST_")
             && !VARIABLES.contains(&name.as_str())
+            && name != saved::VARIABLE
             && !known.contains(name)
     };
     let mut strange: Vec<String> = names.filter(is_strange).collect();

@@ -13,7 +13,8 @@ use crate::commands::backup;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::flags::table::ValueKind;
-use crate::settings::layers::{Layers, truth};
+use crate::serve::memory;
+use crate::settings::layers::{Layers, Source, truth};
 use crate::settings::{self, MB};
 
 const HISTORY_BYTES: RangeInclusive<u64> = 64 * 1024..=u64::MAX;
@@ -86,6 +87,20 @@ pub(crate) fn effect(name: &str, layers: &Layers) -> Result<Effect, Failure> {
 }
 
 pub(super) fn max_memory(layers: &Layers) -> Result<u64, Failure> {
+    if let Some(given) = layers.get("max-memory")
+        && let Some(percent) = given.text.trim().strip_suffix('%')
+    {
+        // Members exchange and compare a cluster-wide limit as a size.
+        if *given.source == Source::Stored {
+            return Err(given.refused(
+                "a percentage is valid only in a node's flags, environment or configuration \
+                 file; specify a size such as 4gb",
+            ));
+        }
+        let percent = given.parse(|_| settings::number(percent.trim(), 1..=100))?;
+        let unknown = || given.refused("the host's memory is unknown; specify a size such as 4gb");
+        return Ok((memory::share(percent).ok_or_else(unknown)? / MB).max(1) * MB);
+    }
     let mut bytes = u64::MAX;
     settings::set(layers, "max-memory", MAX_MEMORY_BYTES, &mut bytes)?;
     Ok(bytes)
@@ -168,6 +183,21 @@ mod tests {
         ] {
             assert_eq!(texts.map(|text| normal(name, text)), [shown, shown]);
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_memory_limit_of_a_node_can_be_a_percentage() {
+        let limit = |source: Source, text: &str| {
+            let mut layer = settings::layers::Layer::new(source);
+            layer.put("max-memory", text);
+            max_memory(&Layers::new(SERVE, vec![layer]))
+        };
+        assert_eq!(limit(Source::Flag, "75%"), Ok(memory::default_limit() / MB * MB));
+        for text in ["0%", "101%", "%", "-5%"] {
+            assert!(limit(Source::Flag, text).is_err(), "{text}");
+        }
+        assert!(limit(Source::Stored, "75%").is_err());
     }
 
     #[test]

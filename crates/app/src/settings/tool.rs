@@ -3,6 +3,9 @@
 //! The file can be a client configuration or a node's own configuration. A node's file has no
 //! `addr` key, so this module derives the address and the TLS options from the node's settings.
 
+pub(crate) mod saved;
+mod url;
+
 use quorate::address::{self, Address};
 use quorate_api::limits::DATABASES;
 use quorate_client::redis::connection::Endpoint;
@@ -16,7 +19,7 @@ use crate::flags::{BACKUP_RESTORE, FOR_TOOLS, SERVE};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
-/// Flags > environment > file > defaults, for a command that speaks `protocol`.
+/// Flags > environment > file > saved connection > defaults, for a command that speaks `protocol`.
 ///
 /// # Errors
 /// The environment or the file can't be read.
@@ -37,8 +40,13 @@ pub(crate) fn layers(
                 file.get(name).into_iter().for_each(|text| layer.put(name, text));
             }
         }
+        if let Some(location) = file.get("backup-to") {
+            layer.put("place", location);
+        }
         layers.push(layer);
     }
+    let mut layers = url::expand(layers)?;
+    saved::apply(&mut layers)?;
     layers.push(Layer::of_defaults(table));
     Ok(layers)
 }

@@ -26,6 +26,8 @@ use crate::failure::Failure;
 use crate::settings::layers::Layers;
 use crate::{settings, stop};
 
+pub(super) const NO_LOCATION: &str =
+    "specify a directory or s3://BUCKET/PREFIX, or pass --config with a file that sets backup-to";
 /// How the names of scratch files and directories begin.
 const SCRATCH: &str = "quorate-replay-";
 /// How often a directory is removed while a replay may still write into it.
@@ -49,7 +51,7 @@ pub(crate) fn refuse(layers: &Layers, names: &[&str], advice: &str) -> Result<()
 pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
     let until = layers.parse("until", |text| match text {
         "end" => Ok(Target::End),
-        time => archive::parse_time(time).map(Target::Until).map_err(|it| it + ", or `end`"),
+        time => time_ms(time).map(Target::Until).map_err(|it| it + ", or `end`"),
     })?;
     if until.is_some() {
         refuse(layers, &["before"], "--before and --until cannot be combined")?;
@@ -71,14 +73,16 @@ fn before(text: &str) -> Result<Target, String> {
 
 /// The Unix milliseconds of `--since`, which is an age or a time; 0 without it.
 pub(super) fn since_ms(layers: &Layers) -> Result<u64, Failure> {
-    let since = layers.parse("since", |text| {
-        let Ok(age) = duration::parse(text, None, Duration::ZERO..=LONGEST) else {
-            return archive::parse_time(text).map_err(|it| it + ", or an age such as 30m");
-        };
-        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        Ok(quorate::env::real::env().clock.wall_ms().saturating_sub(age_ms))
-    })?;
-    Ok(since.unwrap_or(0))
+    Ok(layers.parse("since", time_ms)?.unwrap_or(0))
+}
+
+/// Converts an age or a timestamp to Unix milliseconds.
+fn time_ms(text: &str) -> Result<u64, String> {
+    let Ok(age) = duration::parse(text, None, Duration::ZERO..=LONGEST) else {
+        return archive::parse_time(text).map_err(|it| it + ", or an age such as 30m");
+    };
+    let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+    Ok(quorate::env::real::env().clock.wall_ms().saturating_sub(age_ms))
 }
 
 /// The directory or prefix in the argument `name`.
@@ -91,7 +95,7 @@ pub(crate) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destina
             )))
         }
         Some(place) => place.destination(layers),
-        None => Err(Failure::usage("specify a directory or s3://BUCKET/PREFIX")),
+        None => Err(Failure::usage(NO_LOCATION)),
     }
 }
 
@@ -322,5 +326,21 @@ impl State {
             Box::new(io::Cursor::new(start).chain(BufReader::with_capacity(1 << 20, file))),
             Some(bytes),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::BACKUP_RESTORE;
+    use crate::settings::layers::{Layer, Source};
+
+    #[test]
+    fn until_accepts_an_age() {
+        let mut flags = Layer::new(Source::Flag);
+        flags.put("until", "5m");
+        let expected_ms = quorate::env::real::env().clock.wall_ms() - 300_000;
+        let found = target(&Layers::new(BACKUP_RESTORE, vec![flags])).unwrap();
+        assert!(matches!(found, Some(Target::Until(ms)) if ms.abs_diff(expected_ms) < 60_000));
     }
 }

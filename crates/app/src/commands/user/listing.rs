@@ -1,0 +1,92 @@
+//! Reads the users from ACL LIST, and prints them without their password hashes.
+
+use std::io::Write;
+
+use quorate_client::redis::connection::text;
+use quorate_client::redis::{Cluster, unexpected};
+use quorate_client::shown;
+use quorate_resp::Value;
+use serde_json::json;
+
+use super::preset::Preset;
+use crate::failure::Failure;
+use crate::output::{Output, table};
+
+/// One line of ACL LIST.
+#[derive(Debug, Default)]
+pub(super) struct User {
+    pub(super) name: String,
+    pub(super) is_enabled: bool,
+    pub(super) accepts_any_password: bool,
+    passwords: usize,
+    pub(super) rules: Vec<String>,
+}
+
+impl User {
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.strip_prefix("user ")?.split(' ');
+        let mut user = Self { name: words.next()?.to_owned(), ..Self::default() };
+        for word in words {
+            match word {
+                "on" => user.is_enabled = true,
+                "nopass" => user.accepts_any_password = true,
+                "off" | "sanitize-payload" | "skip-sanitize-payload" => {}
+                _ if word.starts_with('#') => user.passwords += 1,
+                _ => user.rules.push(word.to_owned()),
+            }
+        }
+        Some(user)
+    }
+
+    /// Returns the key patterns outside of selectors, which ACL LIST puts first.
+    pub(super) fn patterns(&self) -> Vec<String> {
+        let rules = self.rules.iter().take_while(|rule| rule.starts_with(['~', '%']));
+        rules.filter_map(|rule| Some(rule.split_once('~')?.1.to_owned())).collect()
+    }
+
+    /// Returns the name of the preset that has exactly the rules of this user.
+    fn preset(&self) -> Option<&'static str> {
+        let (patterns, rules) = (self.patterns(), self.rules.join(" "));
+        let found = Preset::NAMES.into_iter().find(|(_, it)| it.rules(&patterns) == rules);
+        found.map(|(name, _)| name)
+    }
+
+    fn row(&self) -> Vec<String> {
+        let login = match self.passwords {
+            _ if !self.is_enabled => "disabled".to_owned(),
+            _ if self.accepts_any_password => "any password".to_owned(),
+            1 => "1 password".to_owned(),
+            count => format!("{count} passwords"),
+        };
+        let permissions = match self.preset() {
+            Some(preset) => format!("{preset}, keys {}", self.patterns().join(" ")),
+            None => self.rules.join(" "),
+        };
+        vec![shown::plain(self.name.as_bytes()), login, shown::text(permissions.as_bytes())]
+    }
+
+    fn as_json(&self) -> serde_json::Value {
+        json!({
+            "name": self.name, "enabled": self.is_enabled, "passwords": self.passwords,
+            "any_password": self.accepts_any_password, "preset": self.preset(), "rules": self.rules,
+        })
+    }
+}
+
+pub(super) fn fetch(nodes: &mut Cluster) -> Result<Vec<User>, Failure> {
+    let reply = nodes.read(&[b"ACL", b"LIST"])?;
+    let Value::Array(lines) = &reply else { return Err(unexpected(&reply).into()) };
+    let users: Option<Vec<User>> = lines.iter().map(|line| User::parse(&text(line)?)).collect();
+    users.ok_or_else(|| {
+        Failure::other("the list of users is malformed: check that --addr is a Quorate node")
+    })
+}
+
+pub(super) fn show(users: &[User], output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+    if output == Output::Json {
+        let users = Vec::from_iter(users.iter().map(User::as_json));
+        return Ok(writeln!(out, "{:#}", json!({ "users": users }))?);
+    }
+    let rows = Vec::from_iter(users.iter().map(User::row));
+    Ok(writeln!(out, "{}", table::lines(&["NAME", "LOGIN", "PERMISSIONS"], &rows).join("\n"))?)
+}

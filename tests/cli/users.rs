@@ -1,0 +1,43 @@
+//! Tests `quorate user` against a running node.
+
+use crate::connection::Operator;
+
+#[test]
+fn a_user_is_added_restricted_given_a_new_password_and_removed() {
+    let operator = Operator::new();
+    let added = operator.succeeds("user add shop --preset application --prefix shop:");
+    operator.write("old", &added.out);
+    operator.fails("user add shop --preset admin", "already exists");
+    operator.succeeds("set shop:1 v --user shop --password-file old");
+    operator.fails("get greeting --user shop --password-file old", "NOPERM");
+    let list = operator.succeeds("user list").out;
+    assert!(list.contains("application, keys shop:*") && list.contains("admin, keys *"), "{list}");
+    assert!(!operator.succeeds("user list --json").out.contains('#'));
+
+    operator.fails("user change shop --preset reader", "--all-keys");
+    operator.succeeds("user change shop --preset reader --all-keys");
+    operator.fails("set shop:1 v --user shop --password-file old", "NOPERM");
+
+    let rotated = operator.succeeds("user change shop --generate-password --keep-passwords");
+    operator.write("new", &rotated.out);
+    operator.succeeds("get greeting --user shop --password-file old");
+    operator.succeeds("user change shop --new-password-file new");
+    operator.fails("get greeting --user shop --password-file old", "WRONGPASS");
+
+    operator.succeeds("user remove shop --dry-run");
+    operator.succeeds("get greeting --user shop --password-file new");
+    operator.succeeds("user remove shop");
+    operator.fails("user change shop --enabled", "there is no user shop");
+}
+
+#[test]
+fn administrators_cannot_lock_themselves_out() {
+    let operator = Operator::new();
+    for change in ["--enabled=false", "--preset reader", "--rule=-acl", "--generate-password"] {
+        operator.fails(&format!("user change default {change}"), "lock you out");
+    }
+    operator.succeeds("user add ada --preset admin --new-password-file password");
+    operator.fails("user remove ada --user ada --password-file password", "lock you out");
+    operator.succeeds("user change default --enabled=false --user ada --password-file password");
+    operator.fails("get greeting", "WRONGPASS");
+}
