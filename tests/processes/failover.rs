@@ -59,6 +59,16 @@ fn every_node_names_the_leader_under_the_name_that_is_set_to_every_user() {
 }
 
 #[test]
+fn with_always_primary_every_node_reports_itself_as_a_primary_and_accepts_writes() {
+    let cluster = Cluster::with_flags(3, &["--always-primary"]);
+    for node in 0..3 {
+        let info: String = cluster.ask(node, &["INFO", "replication"]);
+        assert!(info.contains("role:master\r\nconnected_slaves:0\r\n"), "{info}");
+        cluster.tell(node, &["SET", "k", "v"]);
+    }
+}
+
+#[test]
 fn in_cluster_mode_every_node_knows_the_keys_of_a_slot() {
     let cluster = Cluster::with_flags(3, &["--cluster-mode"]);
     cluster.tell(0, &["MSET", "{bar}1", "v", "{bar}2", "v", "foo", "v"]);

@@ -300,6 +300,8 @@ pub struct Status {
     pub lazily_freed: u64,
     /// The number of scripts in the EVALSHA script cache.
     pub scripts: u64,
+    /// The memory of the Lua interpreters, excluding those on worker threads.
+    pub lua_memory_bytes: u64,
     /// Per-command counts of the calls made by scripts that ran on this node.
     pub script_calls: Vec<ScriptCalls>,
     /// In an unsharded cluster, the cross-slot requests that would fail after sharding. The count

@@ -66,6 +66,7 @@ const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECO
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
+const SOCKET_MODES: &[(&str, u32)] = &[("owner", 0o600), ("group", 0o660), ("all", 0o666)];
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 
@@ -177,6 +178,11 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
     server.node.watch_progress_interval =
         layers.require("watch-progress-interval", period, "specify an interval")?;
+    server.node.unix_socket = layers.parse("unix-socket", path::resolve)?.map(Into::into);
+    if let Some(mode) = layers.parse("unix-socket-access", |text| choice(text, SOCKET_MODES))? {
+        server.node.unix_socket_mode = mode;
+    }
+    server.node.always_primary = layers.is_on("always-primary")?;
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     server.node.cluster_direct_routing = layers.is_on("cluster-direct-routing")?;
     if let Some(name) = layers.parse("master-name", id)? {

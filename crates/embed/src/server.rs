@@ -17,6 +17,7 @@ use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
+use quorate_env::net::UNIX_SCHEME;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::{Certificates, Mounted, Pipe};
@@ -88,6 +89,9 @@ const FREE_PORT: u16 = 1024;
 
 /// What to do if a port can't be opened.
 fn way_out(addr: &str, why: &io::Error) -> &'static str {
+    if addr.starts_with(UNIX_SCHEME) {
+        return "choose an unused path of at most 100 bytes, in an existing, writable directory";
+    }
     let is_low = || {
         let port = addr.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
         port.is_some_and(|port| port < FREE_PORT)
@@ -176,7 +180,7 @@ enum World {
 /// An open port and its protocols.
 type Bound = (Listen, Box<dyn Listener>);
 
-/// Opens all ports: those of `listeners`, and the one for health checks and metrics.
+/// Opens `listeners`, the Unix socket, and the port for health checks and metrics.
 fn bind(
     env: &Env,
     listeners: Vec<Listen>,
@@ -187,7 +191,12 @@ fn bind(
         Err(source) => Err(ServeError::Listen { addr: listen.addr, source }),
     };
     let all = listeners.into_iter().map(|listen| bound(env.net.listen(&listen.addr), listen));
-    let all = all.collect::<Result<_, _>>()?;
+    let mut all = all.collect::<Result<Vec<_>, _>>()?;
+    if let Some(path) = &node.unix_socket {
+        let addr = format!("{UNIX_SCHEME}{}", path.display());
+        let listen = Listen::only(addr, [Protocol::Resp, Protocol::Http]);
+        all.push(bound(env.net.listen_unix(path, node.unix_socket_mode), listen)?);
+    }
     let plain = |addr| bound(env.net.listen_plain(addr), Listen::only(addr, [Protocol::Http]));
     Ok((all, node.metrics_addr.as_deref().map(plain).transpose()?))
 }
@@ -208,9 +217,10 @@ fn beside(env: &Env, bound: &[Bound]) -> Vec<Bound> {
     bound.iter().filter_map(listen).collect()
 }
 
-/// The address of the first listener that accepts `protocol`.
+/// The address of the first TCP listener that accepts `protocol`.
 fn addr_for(bound: &[Bound], protocol: Protocol) -> String {
-    let found = bound.iter().find(|(listen, _)| listen.takes(protocol));
+    let mut ports = bound.iter().filter(|(listen, _)| !listen.addr.starts_with(UNIX_SCHEME));
+    let found = ports.find(|(listen, _)| listen.takes(protocol));
     found.map(|(_, listener)| listener.local_addr()).unwrap_or_default()
 }
 
@@ -363,7 +373,7 @@ impl Server {
     }
 
     /// Returns the listen addresses in the order in which they were configured, with port 0
-    /// replaced by the actual port. The metrics listener, if there is one, comes last.
+    /// replaced by the actual port. The Unix socket and then the metrics listener come last.
     pub fn addrs(&self) -> &[String] {
         &self.addrs
     }
@@ -554,6 +564,7 @@ fn resp_options(node: &Config) -> quorate_resp::Options {
         master_name: node.master_name.clone(),
         is_cluster_mode: node.cluster_mode,
         has_direct_routing: node.cluster_direct_routing,
+        is_always_primary: node.always_primary,
         consistency: node.consistency,
         ..quorate_resp::Options::default()
     }
@@ -672,10 +683,12 @@ fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usi
 fn settings(config: &Config, member: &Member, keep_alive: &KeepAlive) -> Vec<Setting> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
+    let socket = config.unix_socket.as_ref().map(|path| path.display().to_string());
     vec![
         Setting::fixed("bind", host),
         Setting::fixed("dir", config.data_dir.display().to_string()),
         Setting::fixed("port", port),
+        Setting::fixed("unixsocket", socket.unwrap_or_default()),
         keep_alive.setting(),
         max_memory::setting(member, config),
         busy_threshold::setting(member, config),

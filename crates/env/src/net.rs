@@ -3,11 +3,15 @@
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
+use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Precedes the path in the address of a Unix socket listener.
+pub const UNIX_SCHEME: &str = "unix://";
 
 /// One connection, with tokio's poll-style I/O traits, which need no runtime of their own.
 ///
@@ -125,6 +129,15 @@ pub trait Net: Send + Sync {
     /// Fails in the same cases as [`Net::listen`].
     fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         self.listen(addr)
+    }
+    /// Creates a Unix socket at `path` with the permission bits `mode`, without TLS. Replaces a
+    /// socket file that no process listens on. Dropping the listener removes the file.
+    ///
+    /// # Errors
+    /// The path is in use or cannot be created, or this network has no Unix sockets.
+    fn listen_unix(&self, path: &Path, mode: u32) -> io::Result<Box<dyn Listener>> {
+        let _ = (path, mode);
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this network has no Unix sockets"))
     }
     /// Connects to `addr` (`host:port`; names are resolved at each call).
     fn connect(&self, addr: &str) -> Connecting;

@@ -13,6 +13,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod unix_socket;
 mod usage;
 
 use std::sync::Arc;

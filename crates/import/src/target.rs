@@ -45,8 +45,12 @@ fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
         )));
     }
     let others = others(&connection.call(&["ROLE"])?);
-    if !others.is_empty() || connection.info("cluster")?.number("cluster_enabled") != Some(1) {
+    if !others.is_empty() {
         return Ok(others);
+    }
+    if connection.info("cluster")?.number("cluster_enabled") != Some(1) {
+        // With --always-primary, ROLE names no other node.
+        return Ok(other_members(&connection.info("raft")?));
     }
     // With --cluster-direct-routing, each node is a master without replicas.
     let slots = connection.call(&["CLUSTER", "SLOTS"])?;
@@ -315,5 +319,27 @@ fn others(role: &Value) -> Vec<String> {
         [_, _, Value::Array(followers)] => followers.iter().map(items).filter_map(addr).collect(),
         [_, leader @ ..] => addr(leader).into_iter().collect(),
         [] => Vec::new(),
+    }
+}
+
+/// The addresses of the other members in a reply of `INFO raft`.
+fn other_members(info: &Info) -> Vec<String> {
+    info.fields()
+        .filter(|(name, _)| name.starts_with("member"))
+        .filter_map(|(_, member)| member.split(',').find_map(|it| it.strip_prefix("addr=")))
+        .filter(|addr| !addr.is_empty() && info.get("addr") != Some(*addr))
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn info_raft_names_the_other_members_that_serve_clients() {
+        let text = "addr:a:1\r\nmember0:id=a,addr=a:1,voter=1\r\n\
+                    member1:id=b,addr=[::1]:2,voter=1\r\nmember2:id=c,addr=,voter=1\r\n";
+        assert_eq!(other_members(&Info(text.to_owned())), ["[::1]:2"]);
     }
 }

@@ -85,6 +85,9 @@ pub struct Config {
     pub cluster_mode: bool,
     /// Whether Redis Cluster clients see the leaders of the shards as masters.
     pub cluster_direct_routing: bool,
+    /// Whether this node reports itself to Redis clients as a primary without replicas, even as a
+    /// follower. Use the same value on every member.
+    pub always_primary: bool,
     /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
     /// The version shown in INFO, metrics and the audit log. It defaults to this crate's version,
@@ -130,6 +133,10 @@ pub struct Config {
     /// The `host:port` on which to serve health checks and `/metrics`, without TLS or
     /// authentication.
     pub metrics_addr: Option<String>,
+    /// The path of a Unix socket on which to serve Redis, HTTP and etcd clients, without TLS.
+    pub unix_socket: Option<PathBuf>,
+    /// The permission bits of the socket file. The default is `0o600`.
+    pub unix_socket_mode: u32,
     /// The backup schedule. The node only uses it to report status and to retain unarchived log
     /// entries. `quorate serve` creates the backups and stores the archive files.
     pub backups: Option<Schedule>,
@@ -274,6 +281,7 @@ impl Config {
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             cluster_mode: false,
             cluster_direct_routing: false,
+            always_primary: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),
@@ -292,6 +300,8 @@ impl Config {
             // With etcd's default of ten minutes, a watcher might resume at a compacted revision.
             watch_progress_interval: std::time::Duration::from_secs(5),
             metrics_addr: None,
+            unix_socket: None,
+            unix_socket_mode: 0o600,
             backups: None,
             backups_on_data_volume: Arc::default(),
             io_threads: 0,

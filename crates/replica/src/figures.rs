@@ -177,6 +177,8 @@ impl Replica {
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();
+        status.lua_memory_bytes =
+            self.scripts.lua.as_ref().map_or(0, |lua| lua.memory_bytes() as u64);
         status.script_calls = self.scripts.shared.counts.all();
         status.cross_slot = self.cross_slot();
         status.script_reruns = self.scripts.on_lane + self.reads.deferred.with_scripts;

@@ -35,6 +35,7 @@ use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, Consistency, Reply, Spec};
 
 use crate::session::Session;
+use crate::words::is;
 
 impl Session {
     /// Answers a command at once, also within EXEC.
@@ -73,6 +74,8 @@ impl Session {
             Id::Hotkeys => self.hotkeys(args).unwrap_or_else(|error| error),
             Id::Latency => self.latency(args),
             Id::Memory => self.memory(args),
+            Id::Module if is(args.at(1), "LIST") => Reply::Array(Vec::new()),
+            Id::Module => help::help("MODULE"),
             Id::Replconf => self.replconf(args),
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),

@@ -50,6 +50,7 @@ const DIFFERENCES: &str = "
   `+replica-reconf-done` and `+slave-reconf-done`.
 - With `--cluster-mode`, nodes never reply with `MOVED`, and `SELECT` still works. Inside a script, `INFO` reports `cluster_enabled:0`. `CROSSSLOT` errors only
   occur in a cluster with [shards](shards.md).
+- `INFO sentinel` describes the leader. With the section name in capitals, the reply is empty, because Ray uses that request to recognize a data node.
 - Configure the same `--cluster-mode` and `--master-name` on all members.
 - `redis-benchmark --cluster` refuses to run against a single master. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
 - If a client asks for the master and the node cannot determine the leader, the node closes the connection instead of replying, so that the client tries the
@@ -87,6 +88,8 @@ const DIFFERENCES: &str = "
 - `maxmemory` limits writes that add data. The effective limit is the lowest value among the members that keep their data in memory. `INFO memory` shows the
   effective limit, and `CONFIG GET` shows the value configured on this node.
 - `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.
+- `used_memory_lua` covers the main Lua interpreter of each shard, but not the interpreters of worker threads. `rdb_last_save_time` is the time of the last
+  scheduled backup, or the node's start time if there is none. `master_replid` is the same on all members, and does not change after an election.
 - `lazyfree_pending_objects` counts the keys of flushed databases and the other allocations that are waiting to be freed. This memory is included in
   `used_memory`, but never causes a write to be refused. `lazyfreed_objects` counts the flushed keys and deleted large collections that have been freed.
 - `INFO commandstats` counts the commands that a script calls on the node that runs the script. That node is the leader, unless the script was sent with

@@ -45,6 +45,10 @@ impl Server {
         let Some(group) = topology.own_group() else { return };
         let Some(before) = self.announced.replace(Some(group.clone())) else { return };
         for (event, text) in events::between(&self.master_name, &before, group) {
+            // In this mode, SENTINEL REPLICAS lists no replicas either.
+            if self.is_always_primary && text.starts_with("slave ") {
+                continue;
+            }
             self.channels().announce(event, Bytes::from(text));
         }
     }

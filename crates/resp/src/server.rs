@@ -99,6 +99,7 @@ pub struct Server {
     pub(crate) master_name: String,
     pub(crate) is_cluster_mode: bool,
     pub(crate) has_direct_routing: bool,
+    pub(crate) is_always_primary: bool,
     /// The group as the last events of Sentinel have left it.
     pub(crate) announced: RefCell<Option<Group>>,
     /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
@@ -107,6 +108,8 @@ pub struct Server {
     pub(crate) certificates: Option<Certificates>,
     /// 40 random hexadecimal digits, new after each start.
     pub(crate) run_id: String,
+    /// The start time in Unix milliseconds.
+    pub(crate) started_ms: u64,
     pub(crate) settings: RefCell<Vec<Setting>>,
     pub(crate) connections_max: Atomic<usize>,
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
@@ -171,6 +174,7 @@ impl Server {
             users_version: Cell::new(1),
             strangers: Strangers::default(),
             run_id,
+            started_ms: env.clock.wall_ms(),
             counters: Counters::default(),
             hot_keys: HotKeys::new(Arc::clone(&shared.diagnostics.key_samples)),
             logins: Logins::new(options.password.as_deref(), options.is_unlocked),
@@ -179,6 +183,7 @@ impl Server {
             master_name: options.master_name,
             is_cluster_mode: options.is_cluster_mode,
             has_direct_routing: options.has_direct_routing,
+            is_always_primary: options.is_always_primary,
             announced: RefCell::default(),
             lets_go: Cell::new(false),
             facts: options.facts,

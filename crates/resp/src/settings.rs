@@ -36,7 +36,7 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("slave-read-only", "no", "writes are forwarded to the leader"),
     ("slaveof", "", ELECTED),
     ("tls-port", "0", "TLS uses the same port: start the node with a certificate"),
-    ("unixsocket", "", "Unix sockets are not supported"),
+    ("unixsocket", "", "it can only be set at startup"),
     ("zset-max-listpack-entries", "128", ENCODINGS),
     ("zset-max-listpack-value", "64", ENCODINGS),
     ("zset-max-ziplist-entries", "128", ENCODINGS),

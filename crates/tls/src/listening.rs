@@ -3,6 +3,7 @@
 
 use std::future::{Future, pending};
 use std::io;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -95,6 +96,10 @@ impl Net for Listening {
 
     fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         self.net.listen_plain(addr)
+    }
+
+    fn listen_unix(&self, path: &Path, mode: u32) -> io::Result<Box<dyn Listener>> {
+        self.net.listen_unix(path, mode)
     }
 
     fn connect(&self, addr: &str) -> Connecting {

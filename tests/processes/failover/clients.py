@@ -98,7 +98,7 @@ def glide() -> Write:
         settings["periodic_checks"] = glide.PeriodicChecksManualInterval(1)
         client = glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration(advanced_config=advanced, **settings))
     else:
-        settings |= {"node_discovery_mode": glide.NodeDiscoveryMode.STATIC, "advanced_config": glide.AdvancedGlideClientConfiguration(tls_config=tls)}
+        settings["advanced_config"] = glide.AdvancedGlideClientConfiguration(tls_config=tls)
         client = glide.GlideClient.create(glide.GlideClientConfiguration(**settings))
     return lambda key, number: client.set(key, str(number))
 

@@ -203,7 +203,7 @@ class Site:
         found: list[int] = []
 
         def look() -> list[int]:
-            found[:] = [node for node in range(len(HOSTS)) if self.ask(node, "ROLE").startswith("master")]
+            found[:] = [node for node in range(len(HOSTS)) if "raft_role:leader" in self.ask(node, "INFO", "raft")]
             return found
 
         assert until(look, START_PATIENCE), "no leader"
@@ -314,7 +314,7 @@ class Record:
 def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: float) -> Iterator[tuple[bool, str, str]]:
     """Yields whether each client has passed, its name, and what was seen."""
     way = clients[0].way
-    site.start_nodes(binary, ["--cluster-mode"] if way == "cluster" else [])
+    site.start_nodes(binary, {"cluster": ["--cluster-mode"], "sentinel": []}.get(way, ["--always-primary"]))
     if way == "cluster":
         said = site.cli("--cluster", "check", f"{HOSTS[1]}:{PORT}")
         is_content = said.count("[OK]") == 3 and "[ERR]" not in said and "[WARNING]" not in said

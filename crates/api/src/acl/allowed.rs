@@ -46,8 +46,8 @@ fn in_tables(name: &[u8]) -> Option<Named> {
         // Releases without these commands accepted rules for any of their subcommands, so such
         // rules must stay valid.
         Some(name) => subcommand::find(spec.id, name).map(Named::Subcommand).or_else(|| {
-            use crate::CommandId::{Cluster, Latency, Slowlog};
-            matches!(spec.id, Cluster | Latency | Slowlog).then_some(Named::Missing)
+            use crate::CommandId::{Cluster, Latency, Module, Slowlog};
+            matches!(spec.id, Cluster | Latency | Module | Slowlog).then_some(Named::Missing)
         }),
     }
 }
@@ -80,8 +80,15 @@ impl Allowed {
         Self { bits: vec![word; words].into(), first_args: Vec::new() }
     }
 
+    /// Ignores MODULE. Up to version 0.4.0, `-module` had no effect, and an administrator with that
+    /// rule must remain an administrator after an upgrade.
     pub(super) fn are_all(&self) -> bool {
-        self.bits.iter().all(|word| *word == u64::MAX)
+        static REQUIRED: LazyLock<Allowed> = LazyLock::new(|| {
+            let mut required = Allowed::all_or_none(true);
+            required.change(Named::Command(command::spec(crate::CommandId::Module)), false);
+            required
+        });
+        self.bits.iter().zip(&REQUIRED.bits).all(|(word, required)| required & !word == 0)
     }
 
     pub(super) fn are_only_versioned(&self) -> bool {

@@ -632,6 +632,8 @@ pub enum CommandId {
     SharedDiff = 696,
     /// SHARED.COPY.
     SharedCopy = 697,
+    /// MODULE.
+    Module = 690,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

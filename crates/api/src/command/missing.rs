@@ -6,7 +6,6 @@ pub const MISSING: &[(&str, &[&str])] = &[
     ("use DUMP and RESTORE to copy a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
     ("nodes replicate through Raft; `quorate export` writes an RDB file", &["PSYNC"]),
     ("stop a node with SIGTERM", &["SHUTDOWN"]),
-    ("Quorate does not support modules", &["MODULE"]),
     (
         "writes are always on disk before they are acknowledged; `quorate backup` creates a backup",
         &["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
@@ -20,6 +19,7 @@ pub const MISSING: &[(&str, &[&str])] = &[
 
 /// Missing subcommands, written as `COMMAND SUBCOMMAND`, with the reason for each group.
 pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
+    ("Quorate does not support modules", &["MODULE LOAD", "MODULE LOADEX", "MODULE UNLOAD"]),
     ("`quorate member transfer` changes the leader", &["CLUSTER FAILOVER", "SENTINEL FAILOVER"]),
     (
         "`quorate member` adds and removes nodes",

@@ -74,6 +74,9 @@ pub(super) const COMMANDS: &[Spec] = &[
             "subcommand [argument ...]",
         )
         .sub(&["HELP", "TOP"]),
+    Spec::new(Id::Module, "MODULE", -2, Family::Server)
+        .doc("4.0.0", "O(1)", "Reports that no modules are loaded.", "subcommand [argument ...]")
+        .sub(&["HELP", "LIST"]),
     Spec::new(Id::Monitor, "MONITOR", 1, Family::Server)
         .flags(Flags::ADMIN)
         .flags(Flags::ANYTIME)

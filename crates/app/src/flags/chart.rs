@@ -13,7 +13,8 @@ use super::table::{Flag, Offer, ValueKind};
 const NOT_OFFERED: &str = "bootstrap peers join learner print-config stop-on-eof resp-listen \
     http-listen peer-listen metrics-listen peer-advertise accepted-cluster-secret-file insecure \
     tls tls-ca tls-name tls-client-ca tls-client-auth tls-client-crl tls-client-user peer-cert \
-    peer-key peer-ca audit-log audit-writes audit-log-size audit-log-keep";
+    peer-key peer-ca audit-log audit-writes audit-log-size audit-log-keep unix-socket \
+    unix-socket-access";
 
 fn file(name: &str) -> String {
     let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/helm/quorate");

@@ -140,6 +140,19 @@ const ADDRESSES: Family = Family {
             "An additional listen address that serves only /metrics, /health, /livez and /readyz. \
              This address never requires TLS or authentication.",
         ),
+        Flag::file(
+            "unix-socket",
+            "Also serve Redis, HTTP and etcd clients on a Unix socket at this path. Passwords and \
+             ACL rules apply, but the socket never uses TLS or client certificates.",
+        ),
+        Flag::value(
+            "unix-socket-access",
+            "WHO",
+            "Who may connect to --unix-socket: the node's own user (`owner`, mode 600), also the \
+             file's group (`group`, 660), or every local user (`all`, 666).",
+        )
+        .offer(Offer::OneOf(&["owner", "group", "all"]))
+        .default("owner"),
         Flag::value(
             "advertise",
             "HOST[:PORT]",
@@ -464,6 +477,13 @@ const BEHAVIOUR: Family = Family {
              also acts as a sentinel. Use the same value on all members.",
         )
         .default(quorate_api::topology::MASTER_NAME),
+        Flag::switch(
+            "always-primary",
+            "Report this node to Redis clients as a primary without replicas, even if it is a \
+             follower. Use this flag behind a load balancer, because some clients refuse to write \
+             to a replica. Sentinel clients still find the leader, but no replicas. Set this flag \
+             on all members.",
+        ),
         Flag::switch(
             "cluster-mode",
             "Enable support for Redis Cluster clients. These clients see the leader as the only \

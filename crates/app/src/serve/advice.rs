@@ -2,6 +2,7 @@
 //! flags, because applications that embed a node receive the same errors.
 
 use quorate::{IdentityError, ServeError, StartError};
+use quorate_env::net::UNIX_SCHEME;
 
 /// Why a node does not start, and which flag changes that.
 pub(crate) fn on(error: &ServeError) -> String {
@@ -13,6 +14,7 @@ pub(crate) fn on(error: &ServeError) -> String {
 
 fn flag(error: &ServeError) -> Option<&'static str> {
     match error {
+        ServeError::Listen { addr, .. } if addr.starts_with(UNIX_SCHEME) => Some("unix-socket"),
         ServeError::Listen { .. } => Some("listen"),
         ServeError::Node(StartError::Identity(error)) => match error {
             IdentityError::Locked { .. }

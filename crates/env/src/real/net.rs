@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::AsFd as _;
+use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use super::unix_socket;
 use crate::net::{Connecting, Listener, Net, Resolving, Stream};
 
 /// How many connections may wait to be accepted: the most that Linux allows by default. Further
@@ -46,6 +48,10 @@ impl Net for RealNet {
             }
         }
         Err(failure)
+    }
+
+    fn listen_unix(&self, path: &Path, mode: u32) -> io::Result<Box<dyn Listener>> {
+        unix_socket::listen(path, mode, BACKLOG)
     }
 
     fn connect(&self, addr: &str) -> Connecting {

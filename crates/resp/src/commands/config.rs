@@ -144,8 +144,10 @@ impl Session {
     /// The leader that this node follows, as `replicaof` shows it.
     fn followed(&self) -> String {
         let status = self.server.api().status();
-        let leader = leading(&status).filter(|_| status.role != Role::Leader);
-        leader.map_or_else(String::new, |leader| {
+        if self.server.is_always_primary || status.role == Role::Leader {
+            return String::new();
+        }
+        leading(&status).map_or_else(String::new, |leader| {
             let (host, port) = host_and_port(&leader.addr);
             format!("{host} {port}")
         })

@@ -95,6 +95,11 @@ impl Lines {
 
 impl Session {
     pub(crate) fn info(&self, args: Args<'_>) -> Reply {
+        // Ray sends exactly these bytes, and follows sentinels until a server replies with nothing.
+        // Monitoring scripts that ask for `sentinel` still get the section (decision 0087).
+        if args.len() == 2 && args.at(1) == b"SENTINEL" {
+            return text(String::new());
+        }
         let facts = Facts {
             session: self,
             status: self.server.api().status(),
@@ -217,6 +222,8 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("total_system_memory", usage.machine_bytes);
         lines.put("total_system_memory_human", human(usage.machine_bytes));
     }
+    lines.put("used_memory_lua", facts.status.lua_memory_bytes);
+    lines.put("used_memory_lua_human", human(facts.status.lua_memory_bytes));
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human(max));
     lines.put("maxmemory_policy", facts.status.eviction.policy.name());
@@ -258,6 +265,10 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("async_loading", 0);
     lines.put("rdb_changes_since_last_save", status.applied.saturating_sub(status.snapshot_index));
     lines.put("rdb_bgsave_in_progress", 0);
+    // Redis also reports its start time until the first save.
+    let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
+    let saved_ms = backup.map_or(facts.session.server.started_ms, |backup| backup.at_ms);
+    lines.put("rdb_last_save_time", saved_ms / 1000);
     let has_failed = status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed);
     lines.put("rdb_last_bgsave_status", if has_failed { "err" } else { "ok" });
     lines.put("rdb_saves", status.snapshots_made);
@@ -333,6 +344,8 @@ fn replication(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("slave_read_only", 0);
         lines.put("connected_slaves", 0);
     }
+    // Log indexes continue across elections, so the ID depends only on the cluster.
+    lines.put("master_replid", format_args!("{:0>40}", status.cluster));
     lines.put("master_repl_offset", status.applied);
 }
 
@@ -379,7 +392,7 @@ fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("sentinel_masters", u8::from(group.is_some()));
     lines.put("sentinel_tilt", 0);
     if let Some(group) = group {
-        lines.put("master0", summary(&server.master_name, group, topology.is_cut_off));
+        lines.put("master0", summary(server, group, topology.is_cut_off));
     }
 }
 

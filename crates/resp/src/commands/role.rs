@@ -37,12 +37,14 @@ fn offset(index: u64) -> i64 {
 
 impl Server {
     /// The replicas of this node; `None` if it is no master. To clients of Cluster, every machine
-    /// with shards is a master without replicas.
+    /// with shards is a master without replicas, as is a node that always reports itself as a
+    /// primary.
     pub(crate) fn replicas<'a>(
         &self,
         status: &'a Status,
     ) -> Option<impl Iterator<Item = &'a MemberStatus> + use<'a>> {
-        let is_alone = self.is_cluster_mode && !status.shards.is_empty();
+        let is_alone =
+            self.is_always_primary || (self.is_cluster_mode && !status.shards.is_empty());
         let others = status.members.iter().filter(move |it| it.node != status.node && !is_alone);
         (is_alone || status.role == Role::Leader).then_some(others)
     }

@@ -9,11 +9,20 @@ use quorate_api::{Args, ErrorCode, Reply, ReplyError};
 
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
+use crate::server::Server;
 use crate::session::Session;
 use crate::words::is;
 
 /// The priority of a replica in Redis, unless it must never become the master: then it is 0.
 const PRIORITY: u32 = 100;
+
+impl Server {
+    /// Returns the replicas to offer to Sentinel clients. Some clients verify a replica with ROLE,
+    /// and would fail on a follower that reports itself as a primary.
+    fn sentinel_replicas<'a>(&self, group: &'a Group) -> &'a [Member] {
+        if self.is_always_primary { &[] } else { group.followers.as_slice() }
+    }
+}
 
 impl Session {
     /// SENTINEL; subcommand and number of arguments are already checked.
@@ -27,8 +36,9 @@ impl Session {
         }
         let (name, topology) = (&self.server.master_name, self.server.api().topology());
         let Some(group) = topology.own_group() else { return crate::error::no_topology() };
+        let replicas = self.server.sentinel_replicas(group);
         if asks("MASTERS") {
-            return Reply::Array(vec![master(name, group)]);
+            return Reply::Array(vec![master(name, group, replicas.len())]);
         }
         match (args.at(2) == name.as_bytes(), asks("GET-MASTER-ADDR-BY-NAME")) {
             (true, true) => {
@@ -37,13 +47,13 @@ impl Session {
             }
             (false, true) => Reply::NilArray,
             (false, false) => Reply::error(ErrorCode::Err, "No such master with that name"),
-            (true, false) if asks("MASTER") => master(name, group),
+            (true, false) if asks("MASTER") => master(name, group, replicas.len()),
             (true, false) if asks("CKQUORUM") => check_quorum(group),
             (true, false) if asks("SENTINELS") => {
                 Reply::Array(group.members().filter(|it| !it.is_myself).map(sentinel).collect())
             }
             (true, false) => {
-                Reply::Array(group.followers.iter().map(|it| replica(group, it)).collect())
+                Reply::Array(replicas.iter().map(|it| replica(group, it)).collect())
             }
         }
     }
@@ -59,13 +69,13 @@ impl Session {
 }
 
 /// The line of `INFO sentinel` about the master.
-pub(crate) fn summary(name: &str, group: &Group, is_cut_off: bool) -> String {
+pub(crate) fn summary(server: &Server, group: &Group, is_cut_off: bool) -> String {
     let status = if is_cut_off || group.leader.is_down { "sdown" } else { "ok" };
     let (host, port) = host_and_port(&group.leader.addr);
-    let replicas = group.followers.len();
+    let (name, replicas) = (&server.master_name, server.sentinel_replicas(group).len());
     format!(
         "name={name},status={status},address={host}:{port},slaves={replicas},sentinels={}",
-        replicas + 1
+        group.followers.len() + 1
     )
 }
 
@@ -88,12 +98,12 @@ fn entry(name: &str, kind: &str, member: &Member, more: &[(&str, &str)]) -> Repl
     Reply::Map(common.iter().chain(more).map(pair).collect())
 }
 
-fn master(name: &str, group: &Group) -> Reply {
+fn master(name: &str, group: &Group, replicas: usize) -> Reply {
     let others = group.followers.len().to_string();
     let more = [
         ("role-reported", "master"),
         ("config-epoch", &group.term.to_string()),
-        ("num-slaves", &others),
+        ("num-slaves", &replicas.to_string()),
         ("num-other-sentinels", &others),
         ("quorum", &quorum(group).to_string()),
     ];

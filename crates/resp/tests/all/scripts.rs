@@ -176,6 +176,7 @@ fn options(script: &str) -> Options {
         options.password = Some("secret".to_owned());
     }
     options.is_cluster_mode = script.contains("# cluster-mode\n");
+    options.is_always_primary = script.contains("# always-primary\n");
     if script.contains("# connections: 2\n") {
         options.connections_max = 2;
     }
@@ -218,6 +219,7 @@ macro_rules! scripts {
 
 scripts! {
     acl
+    always_primary
     auth
     catching_up
     client
@@ -240,6 +242,7 @@ scripts! {
     info
     info_follower
     latency
+    module
     monitor
     multi
     multi_errors

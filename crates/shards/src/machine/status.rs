@@ -194,6 +194,7 @@ fn add_gauges(sum: &mut Status, member: &Status) {
         (&mut sum.engine_held_bytes, member.engine_held_bytes),
         (&mut sum.engine_waiting, member.engine_waiting),
         (&mut sum.engine_disk_bytes, member.engine_disk_bytes),
+        (&mut sum.lua_memory_bytes, member.lua_memory_bytes),
         (&mut sum.log_bytes, member.log_bytes),
         (&mut sum.log_segments, member.log_segments),
         (&mut sum.snapshot_bytes, member.snapshot_bytes),

@@ -51,13 +51,18 @@ def install(name):
     if program.with_suffix(".js").exists():
         run_once("npm", "install", "--silent", "--ignore-scripts", "--prefix", (INSTALLED / "node").resolve(), *NODE_PACKAGES)
         return ["node", program.with_suffix(".js")]
+    return [install_python(name), program.with_suffix(".py")]
+
+
+def install_python(name):
+    """Returns a Python interpreter that can import the package."""
     own = HERE / f"requirements-{name}.txt"
     environment, requirements = (name, own) if own.exists() else ("python", HERE / "requirements.txt")
     python = INSTALLED / environment / "bin" / "python"
     if not python.exists():
         run_once(sys.executable, "-m", "venv", INSTALLED / environment)
     run_once(python, "-m", "pip", "install", "-q", "-r", requirements)
-    return [python, program.with_suffix(".py")]
+    return python
 
 
 @functools.cache
@@ -144,6 +149,13 @@ def now_ms():
     return time.time_ns() // 1_000_000
 
 
+def start_cluster(binary, folder, flags):
+    first = Node(binary, "n1", f"{folder}/n1", *flags).start("--bootstrap").ready()
+    nodes = [first] + [Node(binary, name, f"{folder}/{name}", *flags).start("--join", first.addr).ready() for name in ("n2", "n3")]
+    until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
+    return nodes
+
+
 def leader_of(nodes):
     """The leader, when all nodes are there and have what it has: else its death would leave no majority."""
     for node in nodes:
@@ -203,9 +215,7 @@ def main():
     flags = []
     if options.shards:
         os.environ["SHARDS"], flags = options.shards, ["--shards", options.shards, "--cluster-mode=true"]
-    first = Node(options.binary, "n1", f"{folder}/n1", *flags).start("--bootstrap").ready()
-    nodes = [first] + [Node(options.binary, name, f"{folder}/{name}", *flags).start("--join", first.addr).ready() for name in ("n2", "n3")]
-    until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
+    nodes = start_cluster(options.binary, folder, flags)
     balancer = Balancer(nodes)
     programs = [Program(commands[name], name, role, balancer.addr, folder)
                 for name in names for role in ["work"] * PROMISES[name].workers + ["produce"]]
