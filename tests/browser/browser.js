@@ -84,7 +84,7 @@ export async function until(what, condition) {
 export async function checkLooks(page, name) {
   const directory = process.env.QUORATE_TEST_SCREENSHOTS;
   for (const [look, colorScheme, width] of /** @type {const} */ ([
-    ["narrow", "light", 400],
+    ["narrow", "light", 390],
     ["dark", "dark", 1280],
     ["light", "light", 1280],
   ])) {
@@ -96,6 +96,12 @@ export async function checkLooks(page, name) {
         return document.documentElement.scrollWidth <= innerWidth;
       }),
     );
+    const clipped = await page
+      .locator(":is(.stacked, .settings) .table, .tile .value")
+      .evaluateAll((all) =>
+        all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.textContent),
+      );
+    assert.deepEqual(clipped, [], `${name} has values out of view at ${width} px`);
     if (directory) {
       await page.screenshot({ path: join(directory, `${name}-${look}.png`), fullPage: true });
     }

@@ -389,7 +389,7 @@ const JOBS = [
   ["SADD", "_kombu.binding.celery.pidbox", "\x06\x16\x06\x16celery@a.celery.pidbox"],
   ["RPUSH", "celery", "a"],
   ["RPUSH", "celery\x06\x163", "b", "c"],
-  ["HSET", "unacked", "tag", "d"],
+  ["ZADD", "unacked_index", 1, "tag"],
   ["SADD", "rq:queues", "rq:queue:low"],
   ["RPUSH", "rq:queue:low", "a"],
   ...["wip", "deferred", "scheduled", "finished", "failed", "canceled"].map((it, at) => [

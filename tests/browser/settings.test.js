@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { readable } from "../../crates/http/web/settings.js";
 import { checkLooks, open } from "./browser.js";
-import { startCluster } from "./nodes.js";
+import { Node, startCluster } from "./nodes.js";
 import { card, click, confirm, sees, submit } from "./page.js";
 
 test("a setting that differs is marked, and is changed on all members", async (t) => {
@@ -14,7 +15,7 @@ test("a setting that differs is marked, and is changed on all members", async (t
   const rows = card(page, "Settings of all members").getByRole("row");
   const row = rows.filter({ hasText: "max-connections" });
   await sees(row, "differs");
-  await sees(row, "after a restart: 10000");
+  await sees(row, "after a restart: 10,000");
   await checkLooks(page, "settings");
 
   await click(page, "Change: max-connections");
@@ -28,4 +29,28 @@ test("a setting that differs is marked, and is changed on all members", async (t
     const { settings } = await node.ask("v1/settings");
     assert.equal(settings.find((it) => it.name === "max-connections")?.value, "88");
   }
+});
+
+test("sizes and times have readable units, and other values are unchanged", () => {
+  for (const [name, value, expected] of [
+    ["max-memory", "6170297kb", "5.88 GiB"],
+    ["history-size", "70000", "68.4 KiB"],
+    ["slowlog-log-slower-than", "10000", "10 ms"],
+    ["slowlog-log-slower-than", "-1", "-1"],
+    ["tcp-keepalive", "300", "5 min"],
+    ["id", "1024kb", "1024kb"],
+    ["zone", "", "not set"],
+  ]) {
+    assert.equal(readable(name, value), expected);
+  }
+});
+
+test("every setting has an explanation, which the search includes", async (t) => {
+  const node = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
+  for (const { name, description } of (await node.ask("v1/settings")).settings) {
+    assert.ok(description, `${name} has no description`);
+  }
+  const page = await open(t, `${node.url}#/settings`);
+  await page.getByRole("searchbox").fill("Client-side caching");
+  await sees(page.locator("tbody tr").first(), "tracking-table-max-keys");
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { positionInScore, timeInId } from "../../crates/http/web/keys/numbers.js";
-import { FORMS, formOf, gunzipped } from "../../crates/http/web/value/forms.js";
+import { decompressed, FORMS, formOf } from "../../crates/http/web/value/forms.js";
 import { unpacked } from "../../crates/http/web/value/msgpack.js";
 
 /** @param {string} digits */
@@ -46,9 +46,9 @@ test("MessagePack that is too deep, too long or lies about its length is refused
 
 test("gzip is decompressed up to a limit, and damage is named", async () => {
   const small = gzipSync("hello");
-  assert.equal(String(Buffer.from((await gunzipped(small)).array)), "hello");
-  assert.match((await gunzipped(small.subarray(0, -3))).note, /damaged or incomplete/);
-  const bomb = await gunzipped(gzipSync(Buffer.alloc(20 * 2 ** 20)));
+  assert.equal(String(Buffer.from((await decompressed(small)).array)), "hello");
+  assert.match((await decompressed(small.subarray(0, -3))).note, /damaged or incomplete/);
+  const bomb = await decompressed(gzipSync(Buffer.alloc(20 * 2 ** 20)));
   assert.equal(bomb.array.length, 512 * 1024);
   assert.match(bomb.note, /Only the first 512 KiB/);
 });

@@ -34,6 +34,9 @@ pub struct Setting {
     pub change: Change,
     /// Members are expected to differ in it, as in their names and addresses.
     pub per_node: bool,
+    /// What the setting does. Empty in replies from releases up to 0.4.0.
+    #[serde(default)]
+    pub description: String,
 }
 
 /// What it takes to change a setting.

@@ -54,11 +54,11 @@ export const micros = (us) =>
   ]);
 
 /**
- * In its two largest units.
+ * In its largest units.
  *
  * @param {number} ms
  */
-export function duration(ms) {
+export function duration(ms, { units = 2 } = {}) {
   const seconds = Math.max(0, Math.round(ms / 1000));
   const parts = /** @type {const} */ ([
     [Math.floor(seconds / 86_400), "d"],
@@ -68,7 +68,7 @@ export function duration(ms) {
   ]);
   const first = parts.findIndex(([number]) => number > 0);
   if (first < 0) return "0 s";
-  const largest = parts.slice(first, first + 2).filter(([number]) => number > 0);
+  const largest = parts.slice(first, first + units).filter(([number]) => number > 0);
   return largest.map((part) => part.join(" ")).join(" ");
 }
 

@@ -136,7 +136,7 @@ export class Leases extends Component {
       <button type="button" disabled=${this.start + PAGE >= total} onClick=${turn(PAGE)}>Next</button>`;
     return html`
       <${Card} title=${counted(total, "lease")} tools=${total > PAGE && tools}>
-        ${leases.length > 0 ? table(leases, columns, (it) => it.id) : html`<${Empty}>There are no active leases.<//>`}
+        ${leases.length > 0 ? html`<div class="stacked">${table(leases, columns, (it) => it.id)}</div>` : html`<${Empty}>There are no active leases.<//>`}
       <//>`;
   }
 

@@ -21,6 +21,41 @@ import { Component, html } from "./view.js";
  * @typedef {{first: number, last: number, commit: number, entries: Entry[]}} Excerpt
  */
 
+const ENTRIES_SHOWN = 50;
+/** Limits the search for entries between lease ticks, because each request is an audit record. */
+const REQUESTS_MAX = 10;
+
+/** @param {Entry} entry */
+const isTick = ({ commands, more }) =>
+  more === 0 && commands.length > 0 && commands.every((it) => it.args[0] === "VKV.TICK");
+
+/**
+ * @typedef {{shard: number, before: number | null, isFollowing: boolean, showsTicks: boolean}} State
+ * @typedef {Excerpt & {oldest: number, hidden: number}} Page
+ *
+ * @param {State} state
+ * @returns {Promise<Page>}
+ */
+async function loadPage({ shard, before, isFollowing, showsTicks }) {
+  const entries = [];
+  let [oldest, hidden] = [before, 0];
+  for (let requests = 1; ; requests++) {
+    /** @type {Excerpt} */
+    const excerpt = await get("v1/log", { shard: shard || null, before: oldest, limit: 100 });
+    oldest = excerpt.first;
+    for (const entry of excerpt.entries) {
+      if (entries.length === ENTRIES_SHOWN) break;
+      if (showsTicks || !isTick(entry)) entries.push(entry);
+      else hidden++;
+      oldest = entry.index;
+    }
+    const isComplete = hidden === 0 || entries.length === ENTRIES_SHOWN || oldest <= excerpt.first;
+    if (isComplete || isFollowing || requests === REQUESTS_MAX) {
+      return { ...excerpt, entries, oldest, hidden };
+    }
+  }
+}
+
 /**
  * One line for each entry, which opens to all its commands.
  *
@@ -41,16 +76,16 @@ function content({ kind, commands, more, text }) {
     </details>`;
 }
 
-/** @extends {Component<import("./app.js").ViewProps, {shard: number, before: number | null, isFollowing: boolean}>} */
+/** @extends {Component<import("./app.js").ViewProps, State>} */
 export class Log extends Component {
-  /** @type {{shard: number, before: number | null, isFollowing: boolean}} Each look is an audit record, so following is a choice. */
-  state = { shard: 0, before: null, isFollowing: false };
+  /** @type {State} Each look is an audit record, so following is a choice. */
+  state = { shard: 0, before: null, isFollowing: false, showsTicks: false };
 
   /**
-   * @param {Excerpt} excerpt
+   * @param {Page} page
    * @param {() => void} refresh
    */
-  list({ first, last, commit, entries }, refresh) {
+  list({ first, last, commit, entries, oldest, hidden }, refresh) {
     /** @type {import("./parts.js").Column<Entry>[]} */
     const columns = [
       {
@@ -64,10 +99,10 @@ export class Log extends Component {
       { title: "Content", kind: "data wide", cell: content },
       { title: "Size", kind: "number optional", cell: (it) => size(it.bytes) },
     ];
-    const oldest = entries.at(-1)?.index ?? first;
     const from = (/** @type {number | null} */ before) => () =>
       this.setState({ before, isFollowing: false }, refresh);
     const tools = html`
+      ${hidden > 0 && html`<span class="muted">${counted(hidden, "lease tick")} hidden</span>`}
       <button type="button" onClick=${from(null)}>Newest</button>
       <button type="button" disabled=${oldest <= first} onClick=${from(oldest)}>Older</button>`;
     return html`
@@ -75,18 +110,17 @@ export class Log extends Component {
         ${
           entries.length > 0
             ? table(entries, columns, (it) => it.index)
-            : html`<${Empty}>These entries have been compacted into a snapshot.<//>`
+            : html`<${Empty}>${hidden > 0 ? "This part of the log contains only lease ticks." : "These entries have been compacted into a snapshot."}<//>`
         }
       <//>`;
   }
 
   render() {
-    const { shard, isFollowing } = this.state;
+    const { shard, isFollowing, showsTicks } = this.state;
     const shards = this.props.node?.shards?.filter((it) => it.role !== "none");
     const about = `The Raft log of ${this.props.node?.id ?? "this node"}. Writes that arrive together are batched into one entry.`;
-    const load = () =>
-      get("v1/log", { shard: shard || null, before: this.state.before, limit: 50 });
-    const show = (/** @type {import("./poll.js").Polled<Excerpt>} */ it) =>
+    const load = () => loadPage(this.state);
+    const show = (/** @type {import("./poll.js").Polled<Page>} */ it) =>
       loaded(it, (excerpt) => this.list(excerpt, it.refresh));
     const toggle = () => this.setState({ before: null, isFollowing: !isFollowing });
     const choose = (/** @type {Event} */ event) =>
@@ -101,8 +135,11 @@ export class Log extends Component {
             ${shards.map((it) => html`<option value=${it.shard}>Shard ${it.shard}</option>`)}
           </select>`
         }
+        <label title="While a lease exists, the leader regularly appends VKV.TICK to advance the lease clock.">
+          <input type="checkbox" checked=${showsTicks} onChange=${() => this.setState({ showsTicks: !showsTicks })} /> Show lease ticks
+        </label>
         <label><input type="checkbox" checked=${isFollowing} onChange=${toggle} /> Follow</label>
       <//>
-      <${Poll} key=${shard} load=${load} every=${isFollowing ? 1000 : undefined}>${show}<//>`;
+      <${Poll} key="${shard}/${showsTicks}" load=${load} every=${isFollowing ? 1000 : undefined}>${show}<//>`;
   }
 }

@@ -79,7 +79,7 @@ export function table(rows, columns, identity, head = plainHead) {
           ${rows.map(
             (row) => html`
             <tr key=${identity(row)}>
-              ${columns.map((it) => html`<td class=${it.kind}>${it.cell(row)}</td>`)}
+              ${columns.map((it) => html`<td class=${it.kind} data-title=${it.title}>${it.cell(row)}</td>`)}
             </tr>`,
           )}
         </tbody>

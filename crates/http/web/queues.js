@@ -10,6 +10,7 @@ import { link } from "./place.js";
 import { Poll } from "./poll.js";
 import { Jobs } from "./queues/jobs.js";
 import { LIBRARIES } from "./queues/libraries.js";
+import { JobList } from "./queues/list.js";
 import { Component, html } from "./view.js";
 
 /** @import {Bytes} from "./bytes.js" */
@@ -116,7 +117,7 @@ class Tables extends Component {
       <${Card} title="Consumer groups">
         ${
           groups.length > 0
-            ? groupTable(groups, [{ title: "Stream", kind: "data", cell: named }])
+            ? html`<div class="stacked">${groupTable(groups, [{ title: "Stream", kind: "data", cell: named }])}</div>`
             : html`<${Empty}>${maySeeGroups ? "No consumer groups found." : "Listing consumer groups requires permission to run XINFO."}<//>`
         }
       <//>
@@ -142,8 +143,11 @@ export class Queues extends Component {
   render() {
     const { place, node } = this.props;
     const { searches } = this.state;
+    if (typeof place.key === "string") {
+      return html`<${JobList} key=${link(place)} db=${place.db} path=${place.key} />`;
+    }
     const about =
-      "Queues that you have permission to read. Lag counts undelivered stream entries; Pending counts delivered but unacknowledged entries.";
+      "Queues that you have permission to read. Click a count to see its jobs. Lag counts undelivered stream entries; Pending counts delivered but unacknowledged entries.";
     return html`
       <${Heading} title="Queues" about=${about}>
         <${DatabaseChoice} place=${place} node=${node} />

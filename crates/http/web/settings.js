@@ -4,6 +4,7 @@
 import { call, get, isProblem, pathOn, send } from "./api.js";
 import { ask, Field, textIn } from "./dialog.js";
 import { askEach, Everyone, Silent } from "./everyone.js";
+import { count, duration, micros, size } from "./format.js";
 import { IconButton } from "./icons.js";
 import { Card, Empty, Heading, table, typed } from "./parts.js";
 import { Component, html } from "./view.js";
@@ -16,13 +17,51 @@ import { Component, html } from "./view.js";
  * @property {string | null} after_restart
  * @property {"node" | "cluster" | "sighup" | "restart"} change
  * @property {boolean} per_node
+ * @property {string} [description] Missing in releases up to 0.4.0.
  *
  * @typedef {{id: string, value: Setting[] | null, error: Error | null}} Answer
  * @typedef {Setting & {ids: string[]}} Group Members that agree in all about a setting.
- * @typedef {{name: string, groups: Group[], differs: boolean}} Row
+ * @typedef {{name: string, description: string, groups: Group[], differs: boolean}} Row
  */
 
 const NEEDS = { node: "", cluster: "", sighup: "requires SIGHUP", restart: "requires restart" };
+
+/** @type {Record<string, number>} The unit, in microseconds, of times that are plain numbers. */
+const TIME_UNITS = {
+  "slowlog-log-slower-than": 1,
+  "latency-monitor-threshold": 1e3,
+  "tcp-keepalive": 1e6,
+  timeout: 1e6,
+  "lfu-decay-time": 60e6,
+};
+
+/**
+ * Formats a value for display. The result may be rounded.
+ *
+ * @param {string} name
+ * @param {string} value
+ */
+export function readable(name, value) {
+  const [, digits, unit = "b"] = /^([1-9]\d*)([kmgt]?b)?$/.exec(value) ?? [];
+  if (!digits) return value || "not set";
+  const number = Number(digits);
+  if (/-(size|memory)$/.test(name)) return size(number * 1024 ** "bkmgt".indexOf(unit[0]));
+  const us = number * TIME_UNITS[name];
+  if (us) return us < 60e6 ? micros(us) : duration(us / 1000);
+  return name.includes("max-") && digits === value ? count(number) : value;
+}
+
+/** Renders the backticks of a description as code. */
+const prose = (/** @type {string} */ text) =>
+  text.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
+
+/** Shows the first sentence, which expands to the whole description. */
+function explanation(/** @type {string} */ description) {
+  const [first, ...rest] = description.split(/(?<=\.)\s+/);
+  return rest.length > 0
+    ? html`<details class="muted"><summary>${prose(first)}</summary>${prose(rest.join(" "))}</details>`
+    : html`<p class="muted">${prose(first)}</p>`;
+}
 
 /**
  * @param {string} id
@@ -42,15 +81,21 @@ function rowsOf(answers) {
   for (const { id, value } of answers) {
     for (const setting of value ?? []) {
       const groups = names.get(setting.name) ?? new Map();
-      const key = JSON.stringify(setting);
-      groups.set(key, { ...setting, ids: [...(groups.get(key)?.ids ?? []), id] });
+      // Members of different releases may describe the same setting differently.
+      const key = JSON.stringify({ ...setting, description: undefined });
+      groups.set(key, {
+        ...groups.get(key),
+        ...setting,
+        ids: [...(groups.get(key)?.ids ?? []), id],
+      });
       names.set(setting.name, groups);
     }
   }
   const rows = [...names].map(([name, found]) => {
     const groups = [...found.values()];
     const differs = !groups[0].per_node && groups.some((it) => it.value !== groups[0].value);
-    return { name, groups, differs };
+    const description = groups.find((it) => it.description)?.description ?? "";
+    return { name, description, groups, differs };
   });
   const rank = (/** @type {Row} */ { differs, groups }) =>
     differs ? 0 : groups.some((it) => it.source !== "default") ? 1 : 2;
@@ -89,7 +134,7 @@ async function change(ids, name, value, force) {
  * @param {string[]} ids
  * @param {() => void} done
  */
-function askValue({ name, groups: [first] }, ids, done) {
+function askValue({ name, description, groups: [first] }, ids, done) {
   const isShared = first.change === "cluster";
   let value = "";
   const apply = (/** @type {boolean} */ force) =>
@@ -102,7 +147,9 @@ function askValue({ name, groups: [first] }, ids, done) {
     : "The value persists across restarts and also applies to new members. Leave empty to revert each member to its own flag, environment variable or configuration file.";
   ask({
     title: `Change ${name} on all members`,
-    body: html`<${Field} label="Value" name="value" defaultValue=${first.value} hint=${hint} />`,
+    body: html`
+      ${description && html`<p>${prose(description)}</p>`}
+      <${Field} label="Value" name="value" defaultValue=${first.value} hint=${hint} />`,
     action: "Change",
     submit: (form) => {
       value = textIn(form, "value");
@@ -120,12 +167,12 @@ function askValue({ name, groups: [first] }, ids, done) {
  * @param {Group} group
  * @param {boolean} isAlone
  */
-const valueLine = ({ ids, value, source, after_restart }, isAlone) => html`
+const valueLine = ({ name, ids, value, source, after_restart }, isAlone) => html`
   <div>
     ${!isAlone && html`<b>${ids.join(", ")}</b>${": "}`}
-    <code>${value || "not set"}</code>${" "}
-    <span class="muted">(${source})</span>${" "}
-    ${after_restart !== null && html`<span class="badge warn">after a restart: ${after_restart || "not set"}</span>`}
+    <code class=${value ? "" : "muted"} title=${value}>${readable(name, value)}</code>${" "}
+    <span class="muted">(${!isAlone && value && readable(name, value) !== value && `${value}, `}${source})</span>${" "}
+    ${after_restart !== null && html`<span class="badge warn">after a restart: ${readable(name, after_restart)}</span>`}
   </div>`;
 
 /**
@@ -138,12 +185,13 @@ const settingsTable = (rows, edit) =>
     [
       {
         title: "Setting",
+        kind: "wraps",
         cell: (it) =>
-          html`${it.name} ${it.differs && html`<span class="badge warn">differs</span>`}`,
+          html`<b>${it.name}</b> ${it.differs && html`<span class="badge warn">differs</span>`}${explanation(it.description)}`,
       },
       {
         title: "Value, and where it comes from",
-        kind: "wide",
+        kind: "wraps",
         cell: ({ groups }) => groups.map((it) => valueLine(it, groups.length === 1)),
       },
       {
@@ -164,16 +212,18 @@ export class Settings extends Component {
 
   render() {
     const { node } = this.props;
-    const tools = html`<input type="search" aria-label="Search" placeholder="Name"
+    const tools = html`<input type="search" aria-label="Search" placeholder="Name or description"
       onInput=${(/** @type {Event} */ it) => this.setState({ search: typed(it).trim() })} />`;
     const show = (/** @type {Answer[]} */ answers, /** @type {() => void} */ refresh) => {
-      const rows = rowsOf(answers).filter((it) => it.name.includes(this.state.search));
+      const rows = rowsOf(answers).filter((it) =>
+        `${it.name} ${it.description}`.toLowerCase().includes(this.state.search.toLowerCase()),
+      );
       const ids = answers.map((it) => it.id);
       const none = answers.some((it) => it.value) && html`<${Empty}>No matching settings.<//>`;
       return html`
         <${Silent} answers=${answers} node=${node} />
         <${Card} title="Settings of all members" tools=${tools}>
-          ${rows.length > 0 ? settingsTable(rows, (row) => askValue(row, ids, refresh)) : none}
+          <div class="settings">${rows.length > 0 ? settingsTable(rows, (row) => askValue(row, ids, refresh)) : none}</div>
         <//>`;
     };
     return html`

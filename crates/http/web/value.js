@@ -3,7 +3,7 @@
 import { shown, toArray } from "./bytes.js";
 import { size } from "./format.js";
 import { Failure } from "./parts.js";
-import { FORMS, formOf, gunzipped, indented, isGzip, SHOWN_BYTES_MAX } from "./value/forms.js";
+import { decompressed, FORMS, formOf, indented, isGzip, SHOWN_BYTES_MAX } from "./value/forms.js";
 import { Component, html } from "./view.js";
 
 /** @import {Bytes} from "./bytes.js" */
@@ -72,7 +72,7 @@ export class Value extends Component {
     const isDecompressed = hasGzip && wantsDecompressed;
     const cut = all.length > SHOWN_BYTES_MAX ? `Showing the first ${size(SHOWN_BYTES_MAX)}.` : "";
     const source = isDecompressed
-      ? await gunzipped(all)
+      ? await decompressed(all)
       : { array: all.subarray(0, SHOWN_BYTES_MAX), note: cut };
     if (attempt !== this.attempt) return;
     const form = chosen ?? formOf(source.array);

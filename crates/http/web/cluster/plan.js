@@ -27,12 +27,17 @@ const DURATIONS_MS = [10_000, 60_000, 240_000];
 
 /** @type {import("../parts.js").Column<Group>[]} */
 const COLUMNS = [
-  { title: "Keys", cell: (it) => it.text },
+  { title: "Keys", kind: "wraps", cell: (it) => it.text },
   { title: "Requests", kind: "number", cell: (it) => count(it.requests) },
   { title: "Writes", kind: "number", cell: (it) => count(it.writes) },
-  { title: "Clients", cell: (it) => it.clients.map(({ text }) => html`<div>${text}</div>`) },
+  {
+    title: "Clients",
+    kind: "wraps",
+    cell: (it) => it.clients.map(({ text }) => html`<div>${text}</div>`),
+  },
   {
     title: "Command",
+    kind: "wraps",
     cell: (it) => html`<code>${it.command ?? NONE}</code><div class="muted">${it.note}</div>`,
   },
 ];
@@ -45,7 +50,7 @@ function show({ groups, broken, unwatched, warnings }) {
   ];
   return html`
     ${problems.map((text) => html`<p class="notice bad" role="alert">${text}</p>`)}
-    ${groups.length > 0 && table(groups, COLUMNS, (it) => it.text)}
+    ${groups.length > 0 && html`<div class="stacked">${table(groups, COLUMNS, (it) => it.text)}</div>`}
     ${warnings.map((text) => html`<p class="notice warn" role="status">${text}</p>`)}`;
 }
 

@@ -126,7 +126,7 @@ function marked({ text, mark, tone, about }, id) {
 function columnsOf(machines, rows) {
   const namespace = {
     title: "Namespace",
-    kind: "slots optional",
+    kind: "wraps",
     cell: (/** @type {Row} */ { view }) =>
       html`<div title=${view.namespace_label}>${view.namespace_label ?? "default"}</div>`,
   };

@@ -41,7 +41,7 @@ const BACKUP_ALARMS = { "backup-failed": "Failed", "backup-overdue": "Overdue" }
 /** @param {{node: import("../api.js").NodeStatus, now: number}} props */
 function Backup({ node: { backup, alarms }, now }) {
   const last = backup?.last;
-  const age = last && `${duration(now - last.at_ms)} ago`;
+  const age = last && `${duration(now - last.at_ms, { units: 1 })} ago`;
   const alarm = alarms.find((it) => it.affects === "backups");
   if (alarm) {
     return html`

@@ -4,9 +4,9 @@ import { get, query } from "../api.js";
 import { shown } from "../bytes.js";
 import { count } from "../format.js";
 import { Card, table } from "../parts.js";
-import { link } from "../place.js";
 import { html } from "../view.js";
-import { QUEUES_MAX } from "./libraries.js";
+import { QUEUES_MAX, stateTitle } from "./libraries.js";
+import { jobsLink } from "./list.js";
 
 /** @import {Command, KeyPage, Reply} from "../api.js" */
 /** @import {Counter, Layout, Library} from "./libraries.js" */
@@ -26,6 +26,7 @@ export class Jobs {
   after = null;
   isDone = false;
   isCut = false;
+  hasResults = false;
   /** Why queues may be missing. */
   refusal = "";
 
@@ -42,12 +43,16 @@ export class Jobs {
   async step() {
     const { library, db, after, queues } = this;
     if (this.isDone) return;
+    if (library.resultPrefix && after === null) {
+      const search = { db, prefix: library.resultPrefix, type: "string", limit: 1 };
+      this.hasResults = (await get("v1/keys", search)).keys.length > 0;
+    }
     /** @type {KeyPage} */
     const page = await get("v1/keys", { db, after, limit: QUEUES_MAX, ...library.search });
     const keys = page.keys.map((it) => it.key).filter((it) => typeof it === "string");
     const replies = keys.length > 0 ? await query(keys.map(library.ask), { db }, EXPECTED) : [];
     const found = keys.flatMap((key, at) =>
-      replies[at].error ? [] : library.queues(key, replies[at]),
+      replies[at].error ? [] : library.queues(key, replies[at]).map(library.layout),
     );
     for (const queue of found) {
       if (queues.size < QUEUES_MAX) queues.set(queue.name, queue);
@@ -78,38 +83,48 @@ export class Jobs {
     for (const [at, command] of commands.entries()) this.replies.set(idOf(command), replies[at]);
   }
 
-  /** @param {Counter[] | undefined} counters */
-  cell(counters) {
+  /**
+   * @param {string} state
+   * @param {string | null} queue
+   */
+  link = (state, queue) => jobsLink(this.db, { library: this.library.name, state, queue });
+
+  /**
+   * @param {Counter[] | undefined} counters
+   * @param {string} href
+   */
+  cell(counters, href) {
     if (!counters) return null;
     if (counters.some(this.isRefused)) return html`<span class="muted">not allowed</span>`;
     const numbers = counters.map((it) => this.replies.get(idOf(it)));
     if (numbers.includes(undefined)) return "…";
     if (numbers.some((it) => it.error)) return html`<span class="muted">wrong type</span>`;
-    const [, key] = counters[numbers.findIndex((it) => it > 0)] ?? [];
-    if (key === undefined) return html`<span class="muted">0</span>`;
     const sum = numbers.reduce((a, b) => a + b);
-    return html`<a href=${link({ view: "keys", db: this.db, key })}>${count(sum)}</a>`;
+    return sum > 0 ? html`<a href=${href}>${count(sum)}</a>` : html`<span class="muted">0</span>`;
   }
 
   card() {
     const rows = this.rows();
-    if (rows.length === 0 && !this.refusal) return null;
+    if (rows.length === 0 && !this.refusal && !this.hasResults) return null;
     /** @typedef {(typeof rows)[number]} Row */
     const named = (/** @type {Row} */ { name, isPaused }) =>
       name === null
         ? html`<span class="badge">All queues</span>`
         : html`${shown(name)}${isPaused && this.replies.get(idOf(isPaused)) === 1 && html` <span class="badge warn">paused</span>`}`;
     const states = [...new Set(rows.flatMap((it) => Object.keys(it.states)))].map((state) => ({
-      title: state[0].toUpperCase() + state.slice(1).replace("-", " "),
+      title: stateTitle(state),
       kind: "number",
-      cell: (/** @type {Row} */ it) => this.cell(it.states[state]),
+      cell: (/** @type {Row} */ it) => this.cell(it.states[state], this.link(state, it.name)),
     }));
     const columns = [{ title: "Queue", kind: "data", cell: named }, ...states];
     const note = this.isCut && html`<span class="muted">Showing only ${QUEUES_MAX} queues</span>`;
+    const results =
+      this.hasResults &&
+      html`<a href=${this.link("failed", null)}>Failed tasks</a><a href=${this.link("results", null)}>All results</a>`;
     return html`
-      <${Card} key=${this.library.name} title=${this.library.name} tools=${note}>
+      <${Card} key=${this.library.name} title=${this.library.name} tools=${[note, results]}>
         ${this.refusal && html`<p class="notice warn">This list may be incomplete: ${this.refusal}</p>`}
-        ${rows.length > 0 && table(rows, columns, (it) => JSON.stringify(it.name))}
+        ${rows.length > 0 && html`<div class="stacked">${table(rows, columns, (it) => JSON.stringify(it.name))}</div>`}
       <//>`;
   }
 }

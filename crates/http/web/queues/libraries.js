@@ -1,9 +1,11 @@
 // Describes the key layouts and job states of BullMQ, Sidekiq, Celery and RQ.
 
+import * as readers from "./readers.js";
+
 /** @import {Command} from "../api.js" */
 
 /**
- * @typedef {[command: "LLEN" | "ZCARD" | "HLEN", key: string]} Counter
+ * @typedef {[command: "LLEN" | "ZCARD", key: string]} Counter
  *
  * @typedef {object} Layout Of one queue.
  * @property {string} name
@@ -15,7 +17,10 @@
  * @property {{type: string, prefix?: string, match?: string}} search Finds the keys that tell of
  *   queues. A search by type leaves out what the user may not read, so it causes no audit records.
  * @property {(key: string) => Command} ask What to read of such a key.
- * @property {(key: string, reply: any) => Layout[]} queues
+ * @property {(key: string, reply: any) => string[]} queues The names of the queues.
+ * @property {(name: string) => Layout} layout
+ * @property {readers.Reader} reader
+ * @property {string} [resultPrefix] The prefix of results that are stored apart from any queue.
  * @property {Layout["states"]} [shared] The states that the library keeps for all queues together.
  */
 
@@ -39,11 +44,13 @@ const sortedSets = (states, keyOf) =>
 /** @type {Library} Its prefix can be chosen freely, and no key lists its queues. */
 const bullmq = {
   name: "BullMQ",
+  reader: readers.bullmq,
   search: { type: "stream", match: "*:*:events" },
   ask: (key) => ["HEXISTS", key.replace(/events$/, "meta"), "opts.maxLenEvents"],
-  queues(key, isQueue) {
-    if (!isQueue) return [];
-    const queue = key.replace(/:events$/, "");
+  queues: (key, isQueue) =>
+    isQueue ? [key.replace(/:events$/, "").replace(/^bull:(?=[^:]*$)/, "")] : [],
+  layout(name) {
+    const queue = name.includes(":") ? name : `bull:${name}`;
     const others = ["prioritized", "delayed", "waiting-children", "completed", "failed"];
     /** @type {Layout["states"]} */
     const states = {
@@ -52,18 +59,18 @@ const bullmq = {
       active: [["LLEN", `${queue}:active`]],
       ...sortedSets(others, (state) => `${queue}:${state}`),
     };
-    const name = queue.replace(/^bull:(?=[^:]*$)/, "");
-    return [{ name, states, isPaused: ["HEXISTS", `${queue}:meta`, "paused"] }];
+    return { name, states, isPaused: ["HEXISTS", `${queue}:meta`, "paused"] };
   },
 };
 
 /** @type {Library} */
 const sidekiq = {
   name: "Sidekiq",
+  reader: readers.sidekiq,
   search: { type: "set", prefix: "queues", match: "queues" },
   ask: someMembers,
-  queues: (_, names) =>
-    texts(names).map((name) => ({ name, states: { enqueued: [["LLEN", `queue:${name}`]] } })),
+  queues: (_, names) => texts(names),
+  layout: (name) => ({ name, states: { enqueued: [["LLEN", `queue:${name}`]] } }),
   shared: {
     scheduled: [["ZCARD", "schedule"]],
     retries: [["ZCARD", "retry"]],
@@ -77,38 +84,44 @@ const KOMBU_SEPARATOR = "\x06\x16";
 /** @type {Library} */
 const celery = {
   name: "Celery",
+  reader: readers.celery,
   search: { type: "set", prefix: "_kombu.binding." },
   ask: someMembers,
   queues(key, bindings) {
     // These exchanges carry the workers' remote control and events, not tasks.
     if (/\.(pidbox|celeryev)$/.test(key)) return [];
-    return texts(bindings).map((binding) => {
-      const name = binding.split(KOMBU_SEPARATOR).at(-1) ?? "";
-      // An application may choose any of the priorities 0 to 9 as its steps.
-      const lists = [name, ...[..."123456789"].map((step) => name + KOMBU_SEPARATOR + step)];
-      return { name, states: { waiting: lists.map((list) => ["LLEN", list]) } };
-    });
+    return texts(bindings).map((binding) => binding.split(KOMBU_SEPARATOR).at(-1) ?? "");
   },
-  shared: { unacknowledged: [["HLEN", "unacked"]] },
+  layout(name) {
+    // An application may choose any of the priorities 0 to 9 as its steps.
+    const lists = [name, ...[..."123456789"].map((step) => name + KOMBU_SEPARATOR + step)];
+    return { name, states: { waiting: lists.map((list) => ["LLEN", list]) } };
+  },
+  shared: { unacknowledged: [["ZCARD", "unacked_index"]] },
+  resultPrefix: "celery-task-meta-",
 };
 
 /** @type {Library} */
 const rq = {
   name: "RQ",
+  reader: readers.rq,
   search: { type: "set", prefix: "rq:queues", match: "rq:queues" },
   ask: someMembers,
-  queues: (_, keys) =>
-    texts(keys).map((key) => {
-      const name = key.replace(/^rq:queue:/, "");
-      const others = ["deferred", "scheduled", "finished", "failed", "canceled"];
-      /** @type {Layout["states"]} */
-      const states = {
-        queued: [["LLEN", key]],
-        started: [["ZCARD", `rq:wip:${name}`]],
-        ...sortedSets(others, (state) => `rq:${state}:${name}`),
-      };
-      return { name, states };
-    }),
+  queues: (_, keys) => texts(keys).map((key) => key.replace(/^rq:queue:/, "")),
+  layout(name) {
+    const others = ["deferred", "scheduled", "finished", "failed", "canceled"];
+    /** @type {Layout["states"]} */
+    const states = {
+      queued: [["LLEN", `rq:queue:${name}`]],
+      started: [["ZCARD", `rq:wip:${name}`]],
+      ...sortedSets(others, (state) => `rq:${state}:${name}`),
+    };
+    return { name, states };
+  },
 };
 
 export const LIBRARIES = [bullmq, sidekiq, celery, rq];
+
+/** @param {string} state */
+export const stateTitle = (state) =>
+  state.charAt(0).toUpperCase() + state.slice(1).replace("-", " ");

@@ -105,12 +105,13 @@ export function formOf(array) {
 export const isGzip = (array) => array[0] === 0x1f && array[1] === 0x8b && array[2] === 8;
 
 /**
- * What gzip holds, up to the limit or to the first damage.
+ * Decompresses gzip or zlib ("deflate") data, up to the limit or to the first damage.
  *
  * @param {Uint8Array} array
- * @returns {Promise<{array: Uint8Array, note: string}>}
+ * @param {"gzip" | "deflate"} format
+ * @returns {Promise<{array: Uint8Array, note: string, isComplete?: boolean}>}
  */
-export async function gunzipped(array) {
+export async function decompressed(array, format = "gzip") {
   let read = 0;
   const pieces = new ReadableStream({
     pull(stream) {
@@ -119,7 +120,7 @@ export async function gunzipped(array) {
       read += GZIP_PIECE_BYTES;
     },
   });
-  const reader = pieces.pipeThrough(new DecompressionStream("gzip")).getReader();
+  const reader = pieces.pipeThrough(new DecompressionStream(format)).getReader();
   const output = new Uint8Array(SHOWN_BYTES_MAX);
   let length = 0;
   try {
@@ -132,8 +133,12 @@ export async function gunzipped(array) {
         return { array: output, note: `Only the first ${size(output.length)} are decompressed.` };
       }
     }
-    return { array: output.slice(0, length), note: `Decompressed to ${size(length)}.` };
+    return {
+      array: output.slice(0, length),
+      note: `Decompressed to ${size(length)}.`,
+      isComplete: true,
+    };
   } catch {
-    return { array: output.slice(0, length), note: "The gzip data is damaged or incomplete." };
+    return { array: output.slice(0, length), note: `The ${format} data is damaged or incomplete.` };
   }
 }

@@ -49,6 +49,50 @@ fn source(layers: &Layers, name: &str) -> String {
     layers.get(name).map_or_else(|| Source::Default.to_string(), |given| given.origin())
 }
 
+/// Explains a setting of CONFIG. A setting that is also a flag uses the help of that flag.
+fn description(name: &str) -> &'static str {
+    match name {
+        "acllog-max-len" => "The maximum number of denied commands and failed logins in `ACL LOG`.",
+        "latency-monitor-threshold" => {
+            "The minimum duration of the events that `LATENCY` records. A number without a unit \
+             is in milliseconds. 0 disables the latency monitor."
+        }
+        "lfu-decay-time" => {
+            "The idle time after which LFU eviction decrements a key's access counter. The value \
+             is in minutes. 0 disables the decay."
+        }
+        "lfu-log-factor" => {
+            "How slowly the access counters for LFU eviction grow. A higher factor distinguishes \
+             higher access rates."
+        }
+        "maxmemory-samples" => {
+            "The number of keys to sample for each eviction. More samples are more accurate, but \
+             use more CPU time."
+        }
+        "notify-keyspace-events" => {
+            "The classes of keyspace notifications to publish, such as `Ex` for expired keys. An \
+             empty value disables notifications."
+        }
+        "slowlog-log-slower-than" => {
+            "The minimum duration of the commands that the slow log records. A number without a \
+             unit is in microseconds. A negative number disables the slow log."
+        }
+        "slowlog-max-len" => "The maximum number of entries in a node's slow log.",
+        "tcp-keepalive" => {
+            "The idle time after which the node sends TCP keepalive probes to a client. A number \
+             without a unit is in seconds. 0 disables the probes."
+        }
+        "timeout" => {
+            "The idle time after which the node closes a Redis connection. A number without a \
+             unit is in seconds. 0 disables the timeout."
+        }
+        "tracking-table-max-keys" => {
+            "The maximum number of keys that a node tracks for client-side caching."
+        }
+        _ => SERVE.flag(name).map_or("", |flag| flag.help),
+    }
+}
+
 impl Keeper {
     pub(super) fn setting(&self, name: &str) -> Option<Setting> {
         self.listing().into_iter().find(|setting| setting.name == name)
@@ -76,8 +120,15 @@ impl Keeper {
         for (name, value) in shared {
             let name = live::name_of(&name);
             all.retain(|setting| setting.name != name);
-            let (source, change) = ("the cluster".to_owned(), Change::Cluster);
-            all.push(Setting { name, value, source, after_restart: None, change, per_node: false });
+            all.push(Setting {
+                description: description(&name).to_owned(),
+                name,
+                value,
+                source: "the cluster".to_owned(),
+                after_restart: None,
+                change: Change::Cluster,
+                per_node: false,
+            });
         }
         all.sort_by(|one, other| one.name.cmp(&other.name));
         all
@@ -95,6 +146,7 @@ impl Keeper {
             after_restart: differs(name, in_force, next).then(|| shown(next, name)),
             change,
             per_node: is_place || flag.value.starts_with("HOST") || PER_NODE.contains(&name),
+            description: flag.help.to_owned(),
         }
     }
 
@@ -106,6 +158,7 @@ impl Keeper {
             after_restart: Some(self.sources.on_disk.get(&name).unwrap_or(&default).to_owned()),
             change: Change::Node,
             per_node: false,
+            description: description(&name).to_owned(),
             name,
         }
     }

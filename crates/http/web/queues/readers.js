@@ -1,0 +1,229 @@
+// Reads one page of jobs, using only read commands. Sizes are checked before values are fetched,
+// wherever a command for that exists.
+
+import { get, Problem, query } from "../api.js";
+import { toArray } from "../bytes.js";
+import { size } from "../format.js";
+import { bullmqJob, celeryJob, celeryResult, rqJob, sidekiqJob, textOf } from "./decode.js";
+
+/** @import {Bytes} from "../bytes.js" */
+/** @import {Fields, Job} from "./decode.js" */
+/** @import {Counter} from "./libraries.js" */
+
+/**
+ * @typedef {object} Reader
+ * @property {boolean} isInline True if a queue contains whole jobs instead of their IDs.
+ * @property {boolean} popsRight True if workers take jobs from the end of a list.
+ * @property {(db: number, key: string, element: Bytes) => Promise<Job>} read
+ *
+ * @typedef {Bytes | number | null} Cursor An offset or a key; `null` for the first page.
+ * @typedef {{jobs: Job[], next: Cursor, total?: number}} Page
+ */
+
+const PAGE_JOBS_MAX = 20;
+/** A page ends early after this much data from a list or sorted set. */
+const PAGE_BYTES_MAX = 2 * 2 ** 20;
+const VALUE_BYTES_MAX = 256 * 1024;
+/** How many Celery results one page searches for failures. */
+const RESULTS_SEARCHED_MAX = 1000;
+const NEWEST_FIRST = ["completed", "finished", "failed", "dead", "canceled"];
+const GONE = "This job no longer exists.";
+
+const tooLarge = (/** @type {string} */ what) =>
+  `Not shown, because larger than ${size(VALUE_BYTES_MAX)}: ${what}.`;
+
+/**
+ * Reports a malformed record in its own row, so that the other jobs remain visible.
+ *
+ * @param {Job} known
+ * @param {() => Job | Promise<Job>} decode
+ * @returns {Promise<Job>}
+ */
+async function tolerantly(known, decode) {
+  try {
+    return { ...known, ...(await decode()) };
+  } catch (error) {
+    if (error instanceof Problem && !error.message.startsWith("WRONGTYPE")) throw error;
+    return { ...known, note: "This job has an unknown format. Open its key to see the raw data." };
+  }
+}
+
+/**
+ * @param {string} key
+ * @param {Bytes} json
+ * @param {(json: string) => Job | Promise<Job>} decode
+ */
+async function fromJson(key, json, decode) {
+  if (toArray(json).length > VALUE_BYTES_MAX) return { key, note: tooLarge("the job") };
+  return tolerantly({ key }, () => decode(textOf(json)));
+}
+
+/**
+ * @param {{db: number, key: string, id: string}} place
+ * @param {string[]} names
+ * @param {(fields: Fields) => Job | Promise<Job>} decode
+ */
+const fromHash = ({ db, key, id }, names, decode) =>
+  tolerantly({ id, key }, async () => {
+    const measure = names.map((name) => ["HSTRLEN", key, name]);
+    const sizes = await query(measure, { db });
+    const large = names.filter((_, at) => sizes[at] > VALUE_BYTES_MAX);
+    const small = names.filter((name, at) => sizes[at] > 0 && !large.includes(name));
+    const note = large.length > 0 ? tooLarge(large.join(", ")) : "";
+    const [values] = small.length > 0 ? await query([["HMGET", key, ...small]], { db }) : [[]];
+    const found = small.flatMap((name, at) => (values[at] === null ? [] : [[name, values[at]]]));
+    if (found.length === 0) return { note: note || GONE };
+    return { note, ...(await decode(Object.fromEntries(found))) };
+  });
+
+const BULLMQ_FIELDS = [
+  "name",
+  "data",
+  "opts",
+  "atm",
+  "attemptsMade",
+  "failedReason",
+  "stacktrace",
+  "returnvalue",
+  "timestamp",
+  "finishedOn",
+];
+
+/** @type {Reader} */
+export const bullmq = {
+  isInline: false,
+  popsRight: true,
+  read(db, key, element) {
+    const id = textOf(element);
+    const prefix = key.slice(0, key.lastIndexOf(":") + 1);
+    return fromHash({ db, key: prefix + id, id }, BULLMQ_FIELDS, bullmqJob);
+  },
+};
+
+/** @type {Reader} */
+export const sidekiq = {
+  isInline: true,
+  popsRight: true,
+  read: (_, key, element) => fromJson(key, element, sidekiqJob),
+};
+
+/** @type {Reader} */
+export const celery = {
+  isInline: true,
+  popsRight: true,
+  read(db, key, element) {
+    if (key !== "unacked_index") return fromJson(key, element, celeryJob);
+    const id = textOf(element);
+    return fromHash({ db, key: "unacked", id }, [id], (it) => celeryJob(textOf(it[id])));
+  },
+};
+
+const RQ_FIELDS = [
+  "description",
+  "data",
+  "status",
+  "retries_left",
+  "exc_info",
+  "created_at",
+  "ended_at",
+];
+
+/** @type {Reader} */
+export const rq = {
+  isInline: false,
+  popsRight: false,
+  read(db, key, element) {
+    // The entry of a started job ends with the ID of its execution.
+    const entry = textOf(element);
+    const id = key.startsWith("rq:wip:") ? entry.replace(/:[\da-f]{32}$/, "") : entry;
+    return fromHash({ db, key: `rq:job:${id}`, id }, RQ_FIELDS, async (fields) => {
+      if (fields.exc_info || fields.status === "finished") return rqJob(fields);
+      // Current versions store the exception in a stream of results instead of `exc_info`.
+      const results = `rq:results:${id}`;
+      const [bytes] = await query([["MEMORY", "USAGE", results]], { db });
+      if (bytes === null) return rqJob(fields);
+      if (bytes > VALUE_BYTES_MAX) return { ...(await rqJob(fields)), note: tooLarge(results) };
+      const [[last]] = await query([["XREVRANGE", results, "+", "-", "COUNT", 1]], { db });
+      const at = last?.[1].indexOf("exc_string") ?? -1;
+      return rqJob(at < 0 ? fields : { ...fields, exc_info: { base64: last[1][at + 1] } });
+    });
+  },
+};
+
+/**
+ * @typedef {{db: number, reader: Reader, state: string, counters: Counter[]}} Source
+ *
+ * @param {Source} source
+ * @param {Counter} counter
+ * @param {{first: number, last: number}} range
+ * @returns {Promise<Bytes[]>}
+ */
+async function readRange({ db, reader, state }, [command, key], { first, last }) {
+  if (command === "LLEN" && reader.popsRight) {
+    return (await query([["LRANGE", key, -1 - last, -1 - first]], { db }))[0].reverse();
+  }
+  const sorted = NEWEST_FIRST.includes(state) ? "ZREVRANGE" : "ZRANGE";
+  return (await query([[command === "LLEN" ? "LRANGE" : sorted, key, first, last]], { db }))[0];
+}
+
+/**
+ * Pages through the keys of one state as if they were a single list.
+ *
+ * @param {Source} source
+ * @param {number} offset
+ * @returns {Promise<Page>}
+ */
+export async function readJobs(source, offset) {
+  const { db, reader, counters } = source;
+  const lengths = await query(counters, { db });
+  const found = [];
+  let [position, total, bytes] = [offset, 0, 0];
+  for (const [at, counter] of counters.entries()) {
+    const start = total;
+    total += lengths[at];
+    const end = Math.min(total, offset + PAGE_JOBS_MAX);
+    while (position < end && bytes < PAGE_BYTES_MAX) {
+      // No command reports the size of an element, so whole jobs are fetched one at a time.
+      const step = reader.isInline ? 1 : end - position;
+      const first = position - start;
+      for (const element of await readRange(source, counter, { first, last: first + step - 1 })) {
+        found.push({ key: counter[1], element });
+        bytes += toArray(element).length;
+      }
+      position += step;
+    }
+  }
+  const jobs = await Promise.all(found.map((it) => reader.read(db, it.key, it.element)));
+  return { jobs, total, next: position < total ? position : null };
+}
+
+/**
+ * Celery has no index of results, so this function searches their keys in order.
+ *
+ * @param {{db: number, prefix: string, onlyFailed: boolean}} source
+ * @param {Cursor} after
+ * @returns {Promise<Page>}
+ */
+export async function readResults({ db, prefix, onlyFailed }, after) {
+  const limit = onlyFailed ? RESULTS_SEARCHED_MAX : PAGE_JOBS_MAX;
+  /** @type {import("../api.js").KeyPage} */
+  const page = await get("v1/keys", { db, prefix, after, limit, type: "string" });
+  const starts = async (/** @type {Bytes[]} */ keys, /** @type {number} */ last) => {
+    const commands = keys.map((key) => ["GETRANGE", key, 0, last]);
+    return keys.length > 0 ? query(commands, { db }) : [];
+  };
+  let keys = page.keys.map((it) => it.key);
+  if (onlyFailed) {
+    // The status is the first property of a result.
+    const statuses = await starts(keys, 35);
+    keys = keys.filter((_, at) => textOf(statuses[at]).includes("FAILURE"));
+  }
+  const values = await starts(keys.slice(0, PAGE_JOBS_MAX), VALUE_BYTES_MAX);
+  const jobs = values.map(async (value, at) => {
+    const key = textOf(keys[at]);
+    const job = value === "" ? { note: GONE } : await fromJson(key, value, celeryResult);
+    return { id: key.slice(prefix.length), ...job };
+  });
+  const next = keys.length > PAGE_JOBS_MAX ? keys[PAGE_JOBS_MAX - 1] : page.next;
+  return { jobs: await Promise.all(jobs), next };
+}

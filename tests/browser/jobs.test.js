@@ -1,0 +1,121 @@
+// Tests the job lists with keys that the real libraries wrote (see jobs/record.py).
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, beforeEach, test } from "node:test";
+import { deflateSync } from "node:zlib";
+import { rqJob, sidekiqJob, sourceOf } from "../../crates/http/web/queues/decode.js";
+import { checkLooks, open } from "./browser.js";
+import { Node } from "./nodes.js";
+import { card, click, sees } from "./page.js";
+
+/** @import {Page} from "playwright-core" */
+
+const { commands } = JSON.parse(readFileSync(`${import.meta.dirname}/jobs/recorded.json`, "utf8"));
+const node = await new Node({ after }, "n1", ["--bootstrap"])
+  .protect("secret")
+  .start()
+  .answers("readyz");
+await node.run(["ACL", "SETUSER", "reader", "on", ">reads", "%R~*", "+@read", "+info"]);
+beforeEach(() => node.run(["FLUSHALL"], ...commands));
+
+/** The user cannot write, which proves that the lists only read. */
+const openQueues = (/** @type {import("node:test").TestContext} */ t) =>
+  open(t, `${node.url}#/queues`, { httpCredentials: { username: "reader", password: "reads" } });
+
+/** @param {Page} page */
+async function rows(page) {
+  const all = card(page, "Jobs").locator("tbody tr");
+  await all.first().waitFor();
+  return (await all.allInnerTexts()).map((it) => it.replace(/\s+/g, " ").trim());
+}
+
+/**
+ * @param {Page} page
+ * @param {string} path
+ */
+async function list(page, path) {
+  await page.getByRole("link", { name: "Queues", exact: true }).click();
+  await page.locator(`a[href="#/queues/0/${path}"]`).click();
+  return rows(page);
+}
+
+test("a failed job of each library shows its name, data, attempts, error and trace", async (t) => {
+  const page = await openQueues(t);
+  for (const [path, row, trace] of /** @type {const} */ ([
+    ["BullMQ:failed:video", /^transcode 1 .*<b>intro.* 3 of 3 unsupported codec/, "at Worker"],
+    [
+      "Sidekiq:retries",
+      /^WelcomeMail .*9007199254740993\] 1 of 6 IOError: mailbox/,
+      "job_retry.rb",
+    ],
+    ["Celery:failed", /^shop.charge declined \[41\] FAILURE 2 ValueError: card/, "in charge"],
+    ["RQ:failed:reports", /^operator.truediv ratio \(1, 0\) 0 retries left ZeroDiv/, "Traceback"],
+  ])) {
+    assert.match((await list(page, path))[0], row);
+    await checkLooks(page, `jobs-${path.split(":")[0]}`);
+    await click(page, "Details");
+    await sees(card(page, "Stack trace"), trace);
+    await click(page, "Close");
+  }
+});
+
+test("the other states list their jobs in the order in which workers take them", async (t) => {
+  const page = await openQueues(t);
+  for (const [path, expected] of Object.entries({
+    "BullMQ:waiting:video": /^first 3 .*\nsecond 4 /,
+    "Sidekiq:enqueued:mail": /eve@example.com"\] 0/,
+    "Celery:waiting:shop": /^shop.ship .*True.*\nshop.pickled .*\[43\].*\nshop.compressed /,
+    "Celery:unacknowledged": /^shop.reserved /,
+    "RQ:queued:reports": /^reports.build monthly \('2026-12', pages=3\)/,
+    "RQ:started:reports": /^reports.build running /,
+  })) {
+    assert.match((await list(page, path)).join("\n"), expected);
+  }
+});
+
+test("large, malformed and deleted jobs do not hide the other jobs", async (t) => {
+  const large = JSON.stringify({ args: ["x".repeat(2 * 2 ** 20)] });
+  await node.run(
+    ["HSET", "bull:video:3", "data", large],
+    ["DEL", "bull:video:4"],
+    ["RPUSH", "queue:mail", large, "null", "{"],
+  );
+  const page = await openQueues(t);
+  const [first, second] = await list(page, "BullMQ:waiting:video");
+  assert.match(first, /^first 3 .*256 KiB: data/);
+  assert.match(second, /no longer exists/);
+  const mail = await list(page, "Sidekiq:enqueued:mail");
+  assert.match(mail.join("\n"), /unknown format.*\n.*unknown format.*\n.*256 KiB.*$/);
+  await click(page, "Next");
+  await sees(page, "eve@example.com");
+});
+
+test("pages continue across priority lists and across results", async (t) => {
+  const numbers = Array.from({ length: 44 }, (_, at) => at + 10);
+  const message = (/** @type {number} */ id) => JSON.stringify({ headers: { id }, properties: {} });
+  const result = (/** @type {number} */ task_id) =>
+    JSON.stringify({ status: task_id % 2 ? "SUCCESS" : "FAILURE", task_id });
+  await node.run(
+    ["LPUSH", "shop", ...numbers.slice(0, 18).map(message)],
+    ...numbers.map((id) => ["SET", `celery-task-meta-${id}`, result(id)]),
+  );
+  const page = await openQueues(t);
+  for (const [path, rest] of [
+    ["Celery:waiting:shop", "shop.compressed"],
+    ["Celery:failed", "50,52,shop.charge"],
+  ]) {
+    assert.equal((await list(page, path)).length, 20);
+    await click(page, "Next");
+    await sees(page, "Page 2");
+    assert.equal((await rows(page)).map((it) => it.split(" ")[0]).join(), rest);
+  }
+});
+
+test("arguments are extracted exactly, and decompression is limited", async () => {
+  assert.equal(sourceOf('{"a":{"b":1},"c":"b","b": ["\\"},", 2]}', "b"), '["\\"},", 2]');
+  const wrapped = await sidekiqJob('{"wrapped":"Mail","args":[{"arguments":[7]}]}');
+  assert.deepEqual([wrapped.name, wrapped.data], ["Mail", "[7]"]);
+  const base64 = deflateSync("x".repeat(2 ** 23)).toString("base64");
+  assert.match((await rqJob({ data: { base64 } })).payload ?? "", /Only the first 512 KiB/);
+});
