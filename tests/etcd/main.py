@@ -11,8 +11,9 @@ from pathlib import Path
 
 from cluster import Cluster, Missing
 
-HERE = Path(__file__).resolve().parent
-NAMES = sorted(path.stem.removeprefix("with_") for path in HERE.glob("with_*.py"))
+# tests/products uses this runner for its own `with_*.py`.
+SUITE = Path(os.environ.get("QUORATE_TEST_SUITE", Path(__file__).resolve().parent))
+NAMES = sorted(path.stem.removeprefix("with_") for path in SUITE.glob("with_*.py"))
 ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", *(["--map-root-user"] if os.getuid() else [])]
 SKIPPED = 77
 LOG_LINES = 25
@@ -22,7 +23,8 @@ def inside(name: str, work: Path, binary: str | None, engine: str) -> int:
     module = importlib.import_module(f"with_{name}")
     try:
         flags = [flag.format(work=work) for flag in getattr(module, "FLAGS", [])]
-        print(f"  {module.run(Cluster(work, binary, engine, has_tls=getattr(module, 'HAS_TLS', False), flags=flags))}")
+        store = getattr(module, "STORE", Cluster)
+        print(f"  {module.run(store(work, binary, engine, has_tls=getattr(module, 'HAS_TLS', False), flags=flags))}")
     except Missing as missing:
         print(f"  {missing}")
         return SKIPPED
@@ -46,10 +48,10 @@ def outside(name: str, engine: str, keep: str | None) -> int:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/etcd/run")
+    parser = argparse.ArgumentParser(prog=f"tests/{SUITE.name}/run")
     parser.add_argument("--only", default=",".join(NAMES), help=f"of {', '.join(NAMES)}")
     parser.add_argument("--engine", choices=["memory", "disk"], help="default: both")
-    parser.add_argument("--against-etcd", action="store_true", help="runs them on etcd instead, to check what they expect")
+    parser.add_argument("--against-etcd", "--control", action="store_true", help="runs them on etcd or Redis instead, to check what they expect")
     parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
