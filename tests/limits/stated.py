@@ -71,6 +71,7 @@ TXN_ROW, CALLS_ROW = "transaction on versioned keys", "concurrent etcd calls per
 TXN_CONDITIONS = limit("txn-conditions", "128", ALL, "", row(TXN_ROW))
 TXN_OPERATIONS = limit("txn-operations", "128", ALL, "TXN_OPS_MAX", row(TXN_ROW))
 TXN_TOTAL = limit("txn-total", "2,048", ALL, "TXN_OPS_TOTAL_MAX", row(TXN_ROW))
+TXN_RAISED = limit("txn-raised", "131,072", ALL, "TXN_OPS_RAISED_MAX", row(TXN_ROW))
 TXN_DEPTH = limit("txn-depth", "12", ALL, "TXN_DEPTH_MAX", row(TXN_ROW))
 LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("lease TTL"))
 SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("lease TTL", "2"))

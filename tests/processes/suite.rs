@@ -105,6 +105,7 @@ mod tools;
 mod torture;
 mod tracking;
 mod translation;
+mod unix_socket;
 mod upgrade;
 mod users;
 mod wall_clock;

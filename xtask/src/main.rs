@@ -60,8 +60,10 @@ cargo xtask <command>
           [--new BINARY]                 builds the binaries that are not given
   release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
+  any-node [--only ray|glide]          Ray and Valkey Glide through followers and a killed leader
   flushed-jobs [--engine E] [--jobs N] BullMQ under load and a FLUSHALL, which is undone in both ways; needs Node.js
   etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
+  products [--only A,B] [--control]    servers such as Rspamd and CoreDNS, while nodes are killed
   etcd-suites FOLDER                   the test suites of etcd3 (npm) and aetcd, from FOLDER, on Quorate and on etcd
   limits [--only A,B] [--shards N]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
@@ -104,8 +106,10 @@ fn run(arguments: &[&str]) -> Outcome {
         ["release", options @ ..] => release::run(options),
         ["torture", options @ ..] => soak::TORTURE.run(options),
         ["packages", options @ ..] => packages::run(options),
+        ["any-node", options @ ..] => packages::any_node(options),
         ["flushed-jobs", options @ ..] => packages::flushed_jobs(options),
         ["etcd", options @ ..] => packages::etcd(options),
+        ["products", options @ ..] => packages::products(options),
         ["etcd-suites", options @ ..] => packages::etcd_suites(options),
         ["limits", options @ ..] => packages::limits(options),
         ["month", options @ ..] => packages::month(options),

@@ -19,6 +19,13 @@ pub(crate) fn flushed_jobs(options: &[&str]) -> Outcome {
     run_with_binary(CommandLine::of(&[&trial, options].concat()))
 }
 
+/// Ray and Valkey Glide, which inspect the role of their server.
+pub(crate) fn any_node(options: &[&str]) -> Outcome {
+    let binary = optimized::program("quorate")?;
+    let trial = ["python3", "-B", "tests/processes/packages/jobs/any_node.py", &binary];
+    run_with_binary(CommandLine::of(&[&trial, options].concat()))
+}
+
 /// The clients of etcd.
 pub(crate) fn etcd(options: &[&str]) -> Outcome {
     let line = CommandLine::of(&[&["tests/etcd/run"], options].concat());
@@ -28,6 +35,12 @@ pub(crate) fn etcd(options: &[&str]) -> Outcome {
 /// The test suites of two of etcd's clients.
 pub(crate) fn etcd_suites(options: &[&str]) -> Outcome {
     let line = CommandLine::of(&[&["python3", "-B", "tests/etcd/suites.py"], options].concat());
+    run_with_binary(line)
+}
+
+/// Servers that store their data in Redis or etcd.
+pub(crate) fn products(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["tests/products/run"], options].concat());
     run_with_binary(line)
 }
 

@@ -134,11 +134,14 @@ pub const LIBRARIES_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;
 /// The maximum length of a library or function name.
 pub const FUNCTION_NAME_BYTES_MAX: usize = 1024;
 /// The maximum number of conditions, or of operations per branch, in a transaction on versioned
-/// keys (as in etcd).
+/// keys, unless the setting `max-txn-ops` raises it (as in etcd).
 pub const TXN_OPS_MAX: usize = 128;
 /// The maximum total number of conditions and operations in a transaction on versioned keys,
-/// including nested transactions.
+/// including nested transactions. It grows in proportion to `max-txn-ops`.
 pub const TXN_OPS_TOTAL_MAX: usize = 2048;
+/// The highest value of `max-txn-ops`, and of the total that follows from that setting. Members
+/// apply entries with this limit, so changing it requires a new cluster format.
+pub const TXN_OPS_RAISED_MAX: usize = 128 * 1024;
 /// The maximum nesting depth of transactions on versioned keys, counting the outermost transaction.
 pub const TXN_DEPTH_MAX: usize = 12;
 /// The minimum lease TTL in seconds, as in etcd. A lease must be able to outlast a leader election.

@@ -23,6 +23,7 @@ use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
 use quorate_api::duration::{self, MILLISECOND, SECOND};
+use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
 use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
 use quorate_node::shards::Sharding;
@@ -65,6 +66,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 const TICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(5)..=SECOND;
 const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
 const THREADS: std::ops::RangeInclusive<u64> = 0..=64;
+const TXN_OPS: std::ops::RangeInclusive<u64> = TXN_OPS_MAX as u64..=TXN_OPS_RAISED_MAX as u64;
 const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
 const SOCKET_MODES: &[(&str, u32)] = &[("owner", 0o600), ("group", 0o660), ("all", 0o666)];
 /// Every initial member is a voter.
@@ -176,6 +178,9 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     server.node.front_threads = layers.parse("front-threads", front_threads)?.flatten();
     server.node.metrics_addr =
         layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
+    if let Some(ops) = layers.parse("max-txn-ops", |text| number(text, TXN_OPS))? {
+        server.node.txn_ops_max = usize::try_from(ops).unwrap_or(usize::MAX);
+    }
     server.node.watch_progress_interval =
         layers.require("watch-progress-interval", period, "specify an interval")?;
     server.node.unix_socket = layers.parse("unix-socket", path::resolve)?.map(Into::into);
@@ -509,6 +514,7 @@ mod tests {
             ("segment-size", "1mb", "from 64mb to 1gb"),
             ("segment-size", "2gb", "from 64mb to 1gb"),
             ("tick-ms", "1", "from 5ms to 1s"),
+            ("max-txn-ops", "131073", "from 128 to 131072"),
             ("history-time", "60", "as in 30m"),
             ("busy-reply-threshold", "soon", "as in 30m"),
             ("max-connections", "0", "from 1 to 1000000"),

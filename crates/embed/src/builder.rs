@@ -2,7 +2,7 @@
 //! starts the node.
 
 use std::borrow::Cow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -125,6 +125,10 @@ impl Net for Both {
     fn listen(&self, addr: &str) -> std::io::Result<Box<dyn Listener>> {
         let ours = addr.rsplit_once(':').is_some_and(|(host, _)| host == self.name);
         if ours { self.local.listen(addr) } else { self.real.listen(addr) }
+    }
+
+    fn listen_unix(&self, path: &Path, mode: u32) -> std::io::Result<Box<dyn Listener>> {
+        self.real.listen_unix(path, mode)
     }
 
     /// A node connects only to other members.

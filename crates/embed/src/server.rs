@@ -579,6 +579,7 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
         audit: audit.clone(),
         certificates: Some(certificates(env, node)),
         clock: Some(Arc::clone(&env.clock)),
+        txn_limits: quorate_api::versioned::TxnLimits::new(node.txn_ops_max),
         env: Some(env.clone()),
         ..quorate_http::Options::new(node.version)
     }

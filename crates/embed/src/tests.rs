@@ -5,11 +5,13 @@ mod calls;
 mod changes;
 mod channels;
 mod cluster;
+mod collections;
 mod errors;
 mod life;
 mod members;
 mod once;
 mod pubsub_timeouts;
+mod streams;
 mod versioned;
 
 use std::time::Duration;

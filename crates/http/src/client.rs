@@ -9,7 +9,9 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, Users, catch_up_for_login};
+use quorate_api::acl::{
+    AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, Users, catch_up_for_login,
+};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::traffic::{Observed, Origin, Tap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
 use quorate_api::traffic::Tap;
+use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret, Sharding};
 use quorate_consensus::{GroupId, Pace, Share};
@@ -130,6 +131,9 @@ pub struct Config {
     pub history_bytes: Option<u64>,
     /// How often an idle watcher receives a progress notification, if it has requested them.
     pub watch_progress_interval: std::time::Duration,
+    /// The maximum number of conditions, or of operations per branch, in a transaction on versioned
+    /// keys that this node accepts. The value is clamped to the range from 128 to 131,072.
+    pub txn_ops_max: usize,
     /// The `host:port` on which to serve health checks and `/metrics`, without TLS or
     /// authentication.
     pub metrics_addr: Option<String>,
@@ -224,6 +228,7 @@ impl Config {
             scrub_every: self.scrub_every,
             patience: self.patience,
             busy_reply_threshold: self.busy_reply_threshold,
+            txn_limits: TxnLimits::new(self.txn_ops_max),
         }
     }
 
@@ -299,6 +304,7 @@ impl Config {
             history_bytes: None,
             // With etcd's default of ten minutes, a watcher might resume at a compacted revision.
             watch_progress_interval: std::time::Duration::from_secs(5),
+            txn_ops_max: TxnLimits::DEFAULT.per_branch(),
             metrics_addr: None,
             unix_socket: None,
             unix_socket_mode: 0o600,

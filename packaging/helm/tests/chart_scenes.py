@@ -147,6 +147,7 @@ class Release:
 
         for sentinel in [SERVICE] + [f"{name}.{HEADLESS}" for name in self.kubelet.pods]:
             self.until(f"{sentinel} names a master that can be reached", lambda: master(sentinel))
+            self.until(f"{sentinel} reports itself as a primary", lambda: self.application.redis(sentinel, "ROLE")[0] == "master")
 
     def run(self, name: str, *command: str) -> bytes:
         def attempt() -> subprocess.CompletedProcess[bytes] | None:

@@ -40,6 +40,12 @@ fn expect(rules: &str, allowed: &[&str], denied: &[(&str, Denied)]) {
 }
 
 #[test]
+fn rules_for_module_remain_valid_and_do_not_demote_an_administrator() {
+    assert!(user("~* &* +@all -module -module|load").is_unrestricted());
+    expect("+module|list", &["MODULE LIST"], &[("MODULE HELP", Denied::Command)]);
+}
+
+#[test]
 fn a_user_is_written_as_redis_writes_it() {
     let cases = [
         ("reset", "off sanitize-payload resetchannels -@all"),

@@ -15,11 +15,9 @@ const INPUT: Flag = Flag::word(
      location.",
 )
 .offer(Offer::File);
-const NODE_CONFIG: Flag = Flag::file(
-    "config",
-    "A node's configuration file. Only its backup and S3 settings are used.",
-)
-.on_command_line_only();
+const NODE_CONFIG: Flag =
+    Flag::file("config", "A node's configuration file. Only its backup and S3 settings are used.")
+        .on_command_line_only();
 const PLACE: Flag = Flag::word(
     "place",
     "PLACE",

@@ -333,7 +333,8 @@ const DATA: Family = Family {
              members that use the memory engine applies to the whole cluster. With either engine, \
              this setting also limits the memory for large replies and for the results of COPY \
              and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of \
-             the host's memory or of the cgroup limit, whichever is lower.",
+             the host's memory or of the cgroup limit, whichever is lower. A flag, variable or \
+             configuration file can also specify a percentage of that memory, such as 50%.",
         ),
         Flag::value(
             "max-memory-policy",
@@ -496,6 +497,14 @@ const BEHAVIOUR: Family = Family {
              clients then spread their load over the nodes, but a client that scans every master \
              sees each key several times. Set this flag on all members.",
         ),
+        Flag::value(
+            "max-txn-ops",
+            "NUMBER",
+            "The maximum number of conditions, or of operations per branch, in a transaction on \
+             versioned (etcd) keys, from 128 to 131072. Other writes wait while a transaction is \
+             applied. Use the same value on all members.",
+        )
+        .default("128"),
         Flag::value(
             "watch-progress-interval",
             "TIME",

@@ -55,8 +55,8 @@ fn a_line_of_json_has_no_zeros_and_its_numbers_as_strings() {
 
 #[test]
 fn every_beginning_of_a_transaction_is_refused_or_is_a_shorter_one() {
-    let whole =
-        (0..TXN.len()).filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into(), LIMITS).is_ok());
+    let whole = (0..TXN.len())
+        .filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into(), LIMITS).is_ok());
     assert_eq!(whole.collect::<Vec<_>>(), [0, 15, 38]);
 }
 
@@ -65,6 +65,9 @@ fn operations_are_counted_before_they_take_memory() {
     let empty = |count| Format::Protobuf.decode_txn(b"\x12\0".repeat(count).into(), LIMITS);
     assert_eq!(empty(LIMITS.total()).unwrap().success.len(), LIMITS.total());
     assert!(empty(LIMITS.total() + 1).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
-    let json = format!("{{\"success\":[{}{{}}]}}", "{},".repeat(JSON_VALUES_PER_OP * LIMITS.total()));
-    assert!(Format::Json.decode_txn(json.into(), LIMITS).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
+    let json =
+        format!("{{\"success\":[{}{{}}]}}", "{},".repeat(JSON_VALUES_PER_OP * LIMITS.total()));
+    assert!(
+        Format::Json.decode_txn(json.into(), LIMITS).unwrap_err().is(&Status::TOO_MANY_OPERATIONS)
+    );
 }

@@ -19,6 +19,11 @@ struct HelloArgs<'a> {
     name: Option<&'a [u8]>,
 }
 
+/// Returns the user name and the password in a valid HELLO command.
+pub(super) fn credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
+    parse(args).ok()?.credentials
+}
+
 fn parse<'a>(args: Args<'a>) -> Result<HelloArgs<'a>, Reply> {
     let mut hello = HelloArgs::default();
     if args.len() < 2 {

@@ -52,9 +52,7 @@ impl Session {
             (true, false) if asks("SENTINELS") => {
                 Reply::Array(group.members().filter(|it| !it.is_myself).map(sentinel).collect())
             }
-            (true, false) => {
-                Reply::Array(replicas.iter().map(|it| replica(group, it)).collect())
-            }
+            (true, false) => Reply::Array(replicas.iter().map(|it| replica(group, it)).collect()),
         }
     }
 

@@ -93,6 +93,9 @@
             - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
           env:
+            # The Service sends a client to any pod. Unlike a flag, a variable is ignored by older images, and `settings` can override it.
+            - name: QUORATE_ALWAYS_PRIMARY
+              value: "true"
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -181,6 +181,7 @@ mod tests {
             after_restart: after_restart.map(str::to_owned),
             change: Change::Node,
             per_node: name == "id",
+            description: String::new(),
         };
         Ok(Settings { settings: vec![setting], ..Settings::default() })
     }

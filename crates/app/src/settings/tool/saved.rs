@@ -41,7 +41,8 @@ pub(crate) fn location() -> Option<PathBuf> {
         return (file != "off").then(|| PathBuf::from(file));
     }
     let configured = variable("XDG_CONFIG_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
-    let dir = configured.or_else(|| variable("HOME").map(|it| PathBuf::from(it).join(".config")))?;
+    let dir =
+        configured.or_else(|| variable("HOME").map(|it| PathBuf::from(it).join(".config")))?;
     Some(dir.join("quorate/connection.toml"))
 }
 
