@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::entry::Parts;
+use crate::entry::{EntryCost, Parts};
 use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn, Views};
+use crate::write::batch::SCRIPTS_MAX;
 
 fn push(writes: &mut Writes, bytes: &[u8]) {
     let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };

@@ -1,0 +1,490 @@
+//! Tracks a node's unanswered batches (open, forwarded or proposed) and keeps their order.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::limits::{
+    COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+};
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Index, NodeId, Term};
+use quorate_env::Mono;
+use quorate_keyspace::Keyspace;
+
+use super::{Batch, Forwarded, Lost, Proposed, SPARE_BYTES_MAX, Sent, Side, Taken, lay};
+use crate::apply::machine::Owner;
+use crate::entry::{self, Work};
+use crate::session::{Scale, Waiter};
+use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
+use crate::write::group_commit::GroupCommit;
+use crate::write::origins::Origins;
+use crate::write::placed::{Interposed, Placed};
+
+/// The most forwarded bytes in one entry. The first batch is always taken.
+const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
+/// If this node's own batch and the first forwarded batch together exceed this size, they go into
+/// separate entries.
+const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
+const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
+
+/// The fewest bytes of a command in a transaction: its head, a name of three letters and an empty
+/// key, each with its length.
+const COMMAND_BYTES_MIN: usize = 9;
+/// The most commands of one batch: it is closed after the transaction that makes it large.
+const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
+// An entry with more commands than there are positions would stop every replica for good.
+const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
+const _: () = assert!(
+    BATCH_COMMANDS_MAX + INBOUND_BYTES_MAX / COMMAND_BYTES_MIN + ATTEMPTS_MAX < ENTRY_COMMANDS_MAX
+);
+
+/// All writes of this node that are not answered yet.
+#[derive(Default)]
+pub(crate) struct Writes {
+    /// Not sent anywhere yet; the last one is open.
+    open: VecDeque<Batch>,
+    pub(crate) inbound: Vec<Forwarded>,
+    pub(crate) proposed: VecDeque<Proposed>,
+    sent: BTreeMap<u64, Sent>,
+    /// The last forward taken from each member: an older one that comes late must not overtake it.
+    taken: BTreeMap<NodeId, u64>,
+    inbound_bytes: usize,
+    /// The last entry had no space for the forwarded batches, so they take priority in the next
+    /// one.
+    is_their_turn: bool,
+    /// The next entry waits for a trial, because it may not fit into the free space.
+    pub(crate) needs_trial: bool,
+    next_forward: u64,
+    next_place: u64,
+    pending_bytes: usize,
+    /// Counts held commands, which share the limit of pending writes.
+    pub(crate) held: Scale,
+    spare: Vec<Vec<u8>>,
+    pub(crate) group_commit: GroupCommit,
+    /// When each member last sent a message of Raft.
+    pub(crate) heard_at: BTreeMap<NodeId, Mono>,
+    /// The term whose leader has said, since the last tick, that it no longer leads. Forwarding
+    /// pauses, or it would be refused and retried at the speed of the network until the new term is
+    /// known.
+    pub(crate) deposed_in: Option<Term>,
+    /// How many writes this node has forwarded.
+    pub(crate) forwarded: u64,
+    pub(crate) origins: Origins,
+}
+
+/// The most bytes of writes that may wait on a node. The limit applies separately to its own
+/// clients' writes and to those that members have forwarded.
+fn pending_bytes_max(max_memory_bytes: u64) -> usize {
+    let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
+    share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
+}
+
+impl Writes {
+    /// True when no more may be taken in, by a node that has `max_memory_bytes` for its data.
+    pub(crate) fn is_full(&self, max_memory_bytes: u64) -> bool {
+        self.pending_bytes + self.held.bytes() > pending_bytes_max(max_memory_bytes)
+    }
+
+    pub(crate) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_open() || !self.inbound.is_empty()
+    }
+
+    /// How many commands wait to be sealed or forwarded next.
+    pub(crate) fn gathered(&self) -> usize {
+        let own = self.open.front().map_or(0, |batch| batch.waiters.len());
+        own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
+    }
+
+    /// The batches of the next entry: their parts, and their work.
+    fn next_batches(&self) -> impl Iterator<Item = (&[u8], Work)> {
+        let (takes_own, count) = self.choose_next();
+        let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
+        own.into_iter().chain(self.inbound.iter().take(count).map(|one| (&*one.parts, one.work)))
+    }
+
+    /// The parts of the next entry, batch by batch.
+    pub(crate) fn next_parts(&self) -> impl Iterator<Item = &[u8]> {
+        self.next_batches().map(|(parts, _)| parts)
+    }
+
+    /// How large the next entry will be.
+    pub(crate) fn next_bytes(&self) -> usize {
+        self.next_parts().map(<[u8]>::len).sum()
+    }
+
+    /// The work of the next entry.
+    pub(crate) fn next_work(&self) -> Work {
+        let mut all = Work::default();
+        self.next_batches().for_each(|(_, work)| all.add(work));
+        all
+    }
+
+    /// Chooses for the next entry: whether it takes this node's oldest batch, and how many
+    /// forwarded ones.
+    fn choose_next(&self) -> (bool, usize) {
+        let own = self.open.front().map_or(0, |batch| batch.parts.len());
+        let first = self.inbound.first().map_or(0, |one| one.parts.len());
+        let goes_first = self.inbound.first().is_some_and(|one| one.goes_first);
+        // If one entry has no space for both they take turns, so neither waits for long.
+        let takes_own = !self.is_their_turn || first == 0;
+        if takes_own && own > 0 && (goes_first || own + first > BOTH_BYTES_MAX) {
+            return (true, 0);
+        }
+        // The rest goes into the next entry.
+        let mut work = Work::default();
+        let fits = |(nth, one): &(usize, &Forwarded)| {
+            let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
+            work.add(Work { bytes: one.parts.len(), ..one.work });
+            *nth == 0 || (has_space && !one.goes_first)
+        };
+        (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
+    }
+
+    /// How many commands are on their way: in entries that are not applied, and at the leader.
+    pub(crate) fn on_their_way(&self) -> usize {
+        self.proposed.iter().map(|one| one.answers).sum::<usize>()
+            + self.sent.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
+    }
+
+    /// An upper bound for how much the proposed but unapplied entries will grow the data.
+    pub(crate) fn proposed_bytes(&self) -> u64 {
+        self.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
+    }
+
+    /// True when the oldest unsent batch is closed: new writes go into a later one.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.open.len() > 1
+    }
+
+    /// Adds one part of `commands` commands. It reads the clock only when it opens a batch, because
+    /// that is expensive on this path.
+    pub(crate) fn push(
+        &mut self,
+        now: impl FnOnce() -> Mono,
+        commands: usize,
+        waiter: Waiter,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let fits =
+            |batch: &Batch| !batch.is_complete() && batch.commands + commands < ENTRY_COMMANDS_MAX;
+        if !self.open.back().is_some_and(fits) {
+            let parts = self.spare.pop().unwrap_or_default();
+            // Leave a gap, so that a batch can be split later.
+            self.next_place += ENTRY_COMMANDS_MAX as u64;
+            let place = self.next_place;
+            self.open.push_back(Batch { parts, place, since: now(), ..Batch::default() });
+        }
+        let Some(batch) = self.open.back_mut() else { return };
+        let before = batch.parts.len();
+        batch.push(commands, waiter, encode);
+        self.pending_bytes += batch.parts.len() - before;
+    }
+
+    /// True when a read may be placed after the last write that came in.
+    pub(crate) fn takes_reads(&self) -> bool {
+        if planted::is(Planted::ReadPlacedTooLate) && self.on_their_way() > 0 {
+            return true;
+        }
+        self.open.back().is_some_and(|batch| !batch.is_complete())
+    }
+
+    /// Places a read beside the last write. `keyspace` is given if keys may be cold.
+    pub(crate) fn place(
+        &mut self,
+        side: Side,
+        waiter: Waiter,
+        part: &[u8],
+        keyspace: Option<&Keyspace>,
+    ) {
+        if planted::is(Planted::ReadPlacedTooLate)
+            && self.open.back().is_none_or(Batch::is_complete)
+            && let Some((waiters, placed)) = self.left_last()
+        {
+            return lay(waiters, placed, side, waiter, part, true);
+        }
+        // Without a batch the waiter is dropped, which answers.
+        let Some(batch) = self.open.back_mut() else { return };
+        debug_assert_eq!(batch.sent_as, 0, "a read in a batch that was sent may miss later writes");
+        let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
+        let wants_keys = keyspace.is_some_and(|keyspace| batch.look_for_keys(side, part, keyspace));
+        lay(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
+    }
+
+    /// The waiters and placed reads of the batch that was last proposed or sent.
+    fn left_last(&mut self) -> Option<(&mut Vec<Waiter>, &mut Option<Arc<Placed>>)> {
+        if let Some(last) = self.proposed.back_mut() {
+            return Some((&mut last.waiters, &mut last.placed));
+        }
+        let mut sent = self.sent.values_mut();
+        sent.next_back().map(|last| (&mut last.batch.waiters, &mut last.batch.placed))
+    }
+
+    /// The reads of sessions here that are between the parts of the entry at `index`, which is of
+    /// `term`.
+    pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<Interposed> {
+        let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
+        let ours = ours.and_then(|one| one.placed.clone()).map(|it| (Owner::Proposer, it));
+        // A batch becomes an entry of the term in which it was sent, or none.
+        let sent = self.sent.iter().filter(|(_, sent)| sent.term == term);
+        let sent = sent.filter_map(|(number, sent)| {
+            let owner = Owner::Origin { node: own, forward: *number };
+            Some((owner, sent.batch.placed.clone()?))
+        });
+        ours.into_iter().chain(sent).collect()
+    }
+
+    /// The oldest batch that was not sent anywhere.
+    pub(crate) fn pop(&mut self) -> Option<Batch> {
+        let batch = self.open.pop_front()?;
+        self.pending_bytes -= batch.parts.len();
+        Some(batch)
+    }
+
+    /// The oldest unsent batch, for the leader. A batch with many scripts is split.
+    pub(crate) fn pop_for_leader(&mut self) -> Option<Batch> {
+        let mut batch = self.pop()?;
+        if let Some(rest) = batch.split_scripts() {
+            let number = rest.sent_as;
+            self.put_back(rest, number);
+        }
+        Some(batch)
+    }
+
+    /// Removes the unsent writes that may grow the data, and returns their waiters.
+    pub(crate) fn take_growing(&mut self) -> Vec<Lost> {
+        let mut lost = Vec::new();
+        for batch in &mut self.open {
+            let before = batch.parts.len();
+            lost.extend(batch.take_growing());
+            self.pending_bytes -= before - batch.parts.len();
+        }
+        self.open.retain(|batch| !batch.waiters.is_empty());
+        lost
+    }
+
+    /// Removes the forwarded batches that may grow the data, each as a whole.
+    pub(crate) fn take_growing_inbound(&mut self) -> Vec<Forwarded> {
+        let grows = |one: &mut Forwarded| {
+            entry::requests(&one.parts).any(|(_, part)| part.needs_free_space())
+        };
+        let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
+        self.inbound_bytes -= growing.iter().map(|one| one.parts.len()).sum::<usize>();
+        growing
+    }
+
+    /// Puts batch `number`, which was certainly not proposed, back to where it was among the
+    /// others.
+    pub(crate) fn put_back(&mut self, mut batch: Batch, number: u64) {
+        debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
+        batch.sent_as = number;
+        self.pending_bytes += batch.parts.len();
+        let later = |other: &Batch| other.place > batch.place;
+        let at = self.open.iter().position(later).unwrap_or(self.open.len());
+        self.open.insert(at, batch);
+        debug_assert!(
+            self.open.iter().is_sorted_by(|one, next| one.place < next.place),
+            "the rest of a split batch comes after it, and before all later ones"
+        );
+    }
+
+    /// Notes a batch as sent; it counts as pending until it is answered.
+    pub(crate) fn insert_sent(&mut self, number: u64, sent: Sent) {
+        debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
+        debug_assert!(
+            !self.any_sent(|other| other.term != sent.term),
+            "it would overtake a batch that may come back from an earlier leader"
+        );
+        self.pending_bytes += sent.batch.parts.len();
+        self.sent.insert(number, sent);
+    }
+
+    /// Splits a sent batch before write `number`, if that write is inside one. The leader has ended
+    /// an entry there.
+    fn split_sent(&mut self, number: u64) {
+        let Some((first, sent)) = self.sent.range_mut(..number).next_back() else { return };
+        let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
+        if let Some(batch) = sent.batch.split_off(kept) {
+            let rest = Sent { batch, ..*sent };
+            self.sent.insert(number, rest);
+        }
+    }
+
+    /// Takes the `count` sent writes from `number` on, which an applied entry holds. The rest of
+    /// their batch goes on waiting, with its placed reads.
+    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Sent> {
+        let (rest, before) = (number.wrapping_add(count), self.sent.len());
+        self.split_sent(rest);
+        if self.sent.len() > before {
+            // The leader is making progress, so restart the timeouts of the rest and of later
+            // batches.
+            self.sent.range_mut(rest..).for_each(|(_, sent)| sent.since = now);
+            if planted::is(Planted::RestOfBatchLost) {
+                self.sent.entry(rest).and_modify(|sent| sent.batch.place = 0);
+            }
+        }
+        self.remove_sent(number)
+    }
+
+    /// The batch, or the rest of one, that begins with the write `number`.
+    pub(crate) fn remove_sent(&mut self, number: u64) -> Option<Sent> {
+        self.split_sent(number);
+        let sent = self.sent.remove(&number)?;
+        self.pending_bytes -= sent.batch.parts.len();
+        Some(sent)
+    }
+
+    /// All sent batches for which `fits` holds, with their numbers.
+    pub(crate) fn take_sent(&mut self, fits: impl Fn(&Sent) -> bool) -> Vec<(u64, Sent)> {
+        let taken: Vec<_> = self.sent.extract_if(.., |_, sent| fits(sent)).collect();
+        self.pending_bytes -= taken.iter().map(|(_, sent)| sent.batch.parts.len()).sum::<usize>();
+        taken
+    }
+
+    /// Takes the batches that were sent before `applied` but not applied. The leader keeps their
+    /// order, so they were lost, and must not be sent again.
+    pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
+        let sent = self.take_sent(|sent| sent.batch.place < applied.place);
+        let mut overtaken: Vec<_> = sent.into_iter().map(|(_, sent)| sent.batch).collect();
+        while self.open.front().is_some_and(|batch| batch.place < applied.place) {
+            overtaken.extend(self.pop());
+        }
+        overtaken
+    }
+
+    pub(crate) fn any_sent(&self, fits: impl Fn(&Sent) -> bool) -> bool {
+        self.sent.values().any(fits)
+    }
+
+    /// Accepts each forwarded batch once, in the order of its sender's numbers.
+    pub(crate) fn take_in(&mut self, forwarded: Forwarded) -> bool {
+        // A number less than this far behind the last one is a duplicate or late. The numbers of a
+        // member that has restarted are further away.
+        const NEAR: u64 = 1 << 31;
+        let (from, number) = (forwarded.from, forwarded.number);
+        if self.taken.get(&from).is_some_and(|last| last.wrapping_sub(number) < NEAR) {
+            return false;
+        }
+        self.taken.insert(from, number);
+        self.inbound_bytes += forwarded.parts.len();
+        self.inbound.push(forwarded);
+        true
+    }
+
+    /// True when no more may be taken in from members.
+    pub(crate) fn inbound_is_full(&self, max_memory_bytes: u64) -> bool {
+        self.inbound_bytes > pending_bytes_max(max_memory_bytes)
+    }
+
+    /// Everything members have sent that is not proposed.
+    pub(crate) fn take_inbound(&mut self) -> Vec<Forwarded> {
+        self.inbound_bytes = 0;
+        std::mem::take(&mut self.inbound)
+    }
+
+    /// When the oldest batch came in.
+    pub(crate) fn oldest(&self) -> Option<Mono> {
+        self.open.front().map(|batch| batch.since)
+    }
+
+    /// Numbers the writes of a batch that goes to the leader, and returns the first number.
+    pub(crate) fn number_forward(&mut self, epoch: u64, batch: &Batch) -> u64 {
+        let first = self.next_forward + 1;
+        self.next_forward += batch.writes() as u64;
+        // A restarted node must not take its predecessor's entries for its own.
+        epoch.wrapping_add(first)
+    }
+
+    /// The sender and number of each forwarded batch that waits.
+    pub(crate) fn waiting_inbound(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.inbound.iter().map(|one| (one.from, one.number))
+    }
+
+    /// The leader still has batch `number`: a script keeps it waiting.
+    pub(crate) fn wait_on(&mut self, number: u64, now: Mono) {
+        if let Some(sent) = self.sent.get_mut(&number) {
+            sent.since = now;
+        }
+    }
+
+    /// The leader has executed the forwarded write `number` for so long.
+    pub(crate) fn executed(&self, number: u64, took: Duration) {
+        if let Some((first, sent)) = self.sent.range(..=number).next_back() {
+            sent.batch.executed(usize::try_from(number - first).unwrap_or(usize::MAX), took);
+        }
+    }
+
+    /// True when the next entry has scripts.
+    pub(crate) fn next_has_scripts(&self) -> bool {
+        self.open.front().is_some_and(|batch| batch.work.scripts > 0)
+            || self.inbound.iter().any(|one| one.work.scripts > 0)
+    }
+
+    /// Takes the oldest batch and what members have forwarded, for the next entry; `None` when
+    /// there is nothing.
+    pub(crate) fn take_next(&mut self) -> Option<Taken> {
+        if !self.has_any() {
+            return None;
+        }
+        let (takes_own, count) = self.choose_next();
+        self.is_their_turn = count == 0 && !self.inbound.is_empty();
+        let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
+        let inbound: Vec<_> = self.inbound.drain(..count).collect();
+        self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
+        Some(Taken { attempts: Attempts::default(), batch, inbound })
+    }
+
+    /// Puts back the batches that were certainly not proposed.
+    pub(crate) fn give_back(&mut self, taken: Taken) {
+        let Taken { batch, mut inbound, .. } = taken;
+        if !batch.waiters.is_empty() {
+            let number = batch.sent_as;
+            self.put_back(batch, number);
+        }
+        self.inbound_bytes += inbound.iter().map(|one| one.parts.len()).sum::<usize>();
+        inbound.append(&mut self.inbound);
+        self.inbound = inbound;
+    }
+
+    /// Puts back all writes of `taken` after the first `kept`, with which its entry ends.
+    pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize, now: Mono) {
+        let own = taken.batch.writes();
+        // New writes join the rest of the batch. If it kept its old time, they would be overdue on
+        // arrival.
+        let batch = Batch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
+        let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
+        for mut one in std::mem::take(&mut taken.inbound) {
+            if left == 0 {
+                inbound.push(one);
+                continue;
+            }
+            inbound.extend((left < one.answers).then(|| one.split_off(left)));
+            left -= one.answers;
+            taken.inbound.push(one);
+        }
+        self.is_their_turn |= own > 0 && !inbound.is_empty();
+        if let Some(first) = inbound.first_mut().filter(|_| kept >= own) {
+            first.goes_first = true;
+        }
+        self.give_back(Taken { batch, inbound, ..Taken::default() });
+        // A batch may need one entry per write. Move this member's batches to the back, so that
+        // other members get their turn in between.
+        let member = taken.inbound.last().map(|one| one.from);
+        self.inbound.sort_by_key(|one| Some(one.from) == member);
+    }
+
+    pub(crate) fn recycle(&mut self, mut parts: Vec<u8>) {
+        if parts.capacity() <= SPARE_BYTES_MAX && self.spare.len() < 4 {
+            parts.clear();
+            self.spare.push(parts);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
