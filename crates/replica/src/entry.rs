@@ -264,6 +264,12 @@ impl Part {
             Self::Once { .. } | Self::Origin { .. } | Self::Housekeep { .. } => &[],
         }
     }
+
+    /// How much a request counts towards [`ENTRY_COMMANDS_MAX`]: one position for each command,
+    /// and one more for a transaction.
+    pub(crate) fn positions(&self) -> usize {
+        self.commands().len() + usize::from(matches!(self, Self::Transaction { .. }))
+    }
 }
 
 /// Reads an entry's parts.
@@ -550,10 +556,7 @@ pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
 /// Counts the commands in parts that this node has encoded. A transaction counts as one more than
 /// its commands.
 pub(crate) fn commands_in(bytes: &[u8]) -> usize {
-    let is_transaction = |part: &Part| matches!(part, Part::Transaction { .. });
-    requests(bytes)
-        .map(|(_, part)| part.commands().len() + usize::from(is_transaction(&part)))
-        .sum()
+    requests(bytes).map(|(_, part)| part.positions()).sum()
 }
 
 /// Checks a peer's parts before they enter the log, because an entry that can't be applied would

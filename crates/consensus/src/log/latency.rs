@@ -1,5 +1,6 @@
 //! Tracks the latency of recent fsyncs.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -13,6 +14,8 @@ const LATELY: usize = 16;
 pub(super) struct Latency {
     recent: VecDeque<Duration>,
     count: u64,
+    /// Caches the result of [`Self::lately`], which every tick needs, until the next write.
+    median: OnceCell<Duration>,
 }
 
 impl Latency {
@@ -23,6 +26,7 @@ impl Latency {
         }
         self.recent.push_back(duration);
         self.count += 1;
+        self.median.take();
     }
 
     /// How many there were since the start.
@@ -37,9 +41,11 @@ impl Latency {
 
     /// The median of the latest few. A single slow write does not change it much.
     pub(super) fn lately(&self) -> Duration {
-        let mut sorted: Vec<_> = self.recent.iter().rev().take(LATELY).copied().collect();
-        sorted.sort_unstable();
-        sorted.get(sorted.len() / 2).copied().unwrap_or_default()
+        *self.median.get_or_init(|| {
+            let mut sorted: Vec<_> = self.recent.iter().rev().take(LATELY).copied().collect();
+            sorted.sort_unstable();
+            sorted.get(sorted.len() / 2).copied().unwrap_or_default()
+        })
     }
 
     /// True when the latest few are mostly below `usual`, and all remembered ones below `worst`.

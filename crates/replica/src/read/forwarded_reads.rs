@@ -86,11 +86,14 @@ impl ForwardedReads {
         let limit = on.settings.patience / 3;
         self.take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
         let Some(limit) = now.0.checked_sub(on.patience()) else { return };
+        let overdue = self.take_overdue(Mono(limit));
+        if overdue.is_empty() {
+            return;
+        }
         let error = on.no_space(
             "the node has fallen behind and must forward reads to the leader, which did not \
                  respond in time",
         );
-        let overdue = self.take_overdue(Mono(limit));
         on.answer_all(overdue, &error);
     }
 

@@ -72,7 +72,7 @@ impl Batch {
             } else if let Some((nth, (bytes, part))) = writes.next() {
                 has_left = leaves(nth, &part);
                 let half = if has_left { &mut rest } else { &mut *self };
-                half.push(entry::commands_in(bytes), waiter, |out| out.extend_from_slice(bytes));
+                half.push(part.positions(), waiter, |out| out.extend_from_slice(bytes));
             }
         }
         rest
