@@ -192,6 +192,19 @@ fn after_an_installer_root_saves_snapshots_and_manages_members_beside_an_adminis
 }
 
 #[test]
+fn root_gets_no_snapshot_of_redis_keys_that_the_default_user_may_not_read() {
+    let cluster = Cluster::with_flags(1, &[]);
+    let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };
+    cluster.tell(0, &["SET", "k", "v"]);
+    cluster.tell(0, &["ACL", "SETUSER", "admin", "on", ">secret", "~*", "&*", "+@all"]);
+    INSTALLER.iter().for_each(|line| drop(etcdctl.done(line)));
+    let lock_out = ["AUTH admin secret", "ACL SETUSER default -@all", "ACL SETUSER admin -@all"];
+    assert_eq!(refusal(cluster.addr(0), &lock_out), None);
+    let backup = cluster.dir().join("backup");
+    etcdctl.refused(&format!("--user root:rootpw snapshot save {}", backup.display()), "+sync");
+}
+
+#[test]
 fn root_gets_a_snapshot_with_a_script_only_while_anybody_may_read_that() {
     let mut cluster = Cluster::with_flags(1, &["--engine", "disk"]);
     let Some(etcdctl) = Etcdctl::at(cluster.addr(0)) else { return };

@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, DEFAULT_USER, Known};
+use quorate_api::acl::{AclVersion, Known};
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::{Backup, CommandId, Consistency, OwnedCall, Reply};
 use sha2::{Digest as _, Sha256};
@@ -88,10 +88,6 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
     let (status, users) = (server.api.status(), server.api.roster().users());
     let mut records = users.iter().filter_map(|known| users.record(&known.name));
     let has_others = records.any(|known| !known.user.has_only_versioned_keys());
-    // Then anybody may read Redis' keys, and must not stop the backups by writing one.
-    if !has_others && users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest()) {
-        return Ok(());
-    }
     // The figures of shards are older than their states in the backup, and so prove nothing.
     let has_keys = !status.databases.is_empty() || status.has_garbage || !status.shards.is_empty();
     let has_more = has_others || has_keys;
