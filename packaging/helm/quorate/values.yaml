@@ -73,7 +73,7 @@ backup:
   sseKmsKeyId: ""
 
 # Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`. `shards` takes effect only when the cluster is created.
-# The chart enables `always-primary`, unless you set it to false here.
+# The chart enables `always-primary` for a new cluster, unless you set it to false here.
 settings: {}
 
 # Each pod's persistent volume. Kubernetes does not allow changing these values after installation.

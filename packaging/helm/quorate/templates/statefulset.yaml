@@ -93,9 +93,13 @@
             - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
           env:
+            {{- /* An upgrade keeps the mode, because existing clients may depend on replicas. */}}
+            {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
+            {{- if or (not $running) (contains "QUORATE_ALWAYS_PRIMARY" (toJson $running.spec)) }}
             # The Service sends a client to any pod. Unlike a flag, a variable is ignored by older images, and `settings` can override it.
             - name: QUORATE_ALWAYS_PRIMARY
               value: "true"
+            {{- end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
