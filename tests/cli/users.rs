@@ -36,6 +36,8 @@ fn administrators_cannot_lock_themselves_out() {
     for change in ["--enabled=false", "--preset reader", "--rule=-acl", "--generate-password"] {
         operator.fails(&format!("user change default {change}"), "lock you out");
     }
+    let changed = operator.succeeds("user change default --new-password-file password");
+    assert!(changed.err.contains("Copy the new password to"), "{changed:?}");
     operator.succeeds("user add ada --preset admin --new-password-file password");
     operator.fails("user remove ada --user ada --password-file password", "lock you out");
     operator.succeeds("user change default --enabled=false --user ada --password-file password");

@@ -116,8 +116,9 @@ fn change(layers: &Layers, nodes: &mut Cluster, user: &User) -> Result<Option<St
     if generates && has_file {
         return Err(Failure::usage("pass only one of --generate-password and --new-password-file"));
     }
+    let is_own = query(nodes, "WHOAMI")? == user.name;
     // A generated password would be lost if the reply to the change were lost.
-    if (generates || !rules.is_empty()) && query(nodes, "WHOAMI")? == user.name {
+    if is_own && (generates || !rules.is_empty()) {
         return Err(Failure::other(
             "changing your own user could lock you out, so only --new-password-file is allowed; \
              for other changes, log in as another administrator with --user",
@@ -139,6 +140,12 @@ fn change(layers: &Layers, nodes: &mut Cluster, user: &User) -> Result<Option<St
         ));
     }
     send(nodes, "SETUSER", &user.name, &rules)?;
+    if is_own && let Some(file) = layers.get("password-file") {
+        say(&format!(
+            "You changed your own password. Copy the new password to {} for later commands.",
+            shown::plain(file.text.as_bytes())
+        ));
+    }
     Ok(generated)
 }
 
