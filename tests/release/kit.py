@@ -250,8 +250,8 @@ class Resp:
 
 
 def text_of(value):
-    """Bytes as text that JSON can hold; long ones by their hash."""
-    if len(value) > 4000:
+    """Bytes as text that JSON can hold; long ones by their hash. INFO stays text, because its fields are compared."""
+    if len(value) > 4000 and not value.removeprefix(b"txt:").startswith(b"# Server\r\n"):
         return f"<{len(value)} bytes, sha256 {hashlib.sha256(value).hexdigest()[:16]}>"
     return value.decode("latin-1")
 
