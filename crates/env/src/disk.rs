@@ -123,7 +123,8 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// Any I/O error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Returns the sorted names of the entries in `dir`. Directory names end in `/`.
+    /// Returns the sorted names of the entries in `dir`, except sockets. Directory names end
+    /// in `/`.
     ///
     /// # Errors
     /// `NotFound` when there is no such directory.

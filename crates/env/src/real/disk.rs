@@ -5,7 +5,9 @@ use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
 use std::marker::PhantomData;
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _,
+};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
@@ -322,6 +324,10 @@ impl<P: Platform> Disk for RealDisk<P> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
+            // A socket holds no data, and the node's own socket may be in a new data directory.
+            if entry.file_type()?.is_socket() {
+                continue;
+            }
             // A name that is not UTF-8 is not one of ours. It is listed nevertheless, to show that
             // the directory belongs to something else.
             let mut name = entry.file_name().to_string_lossy().into_owned();

@@ -90,7 +90,20 @@ impl Stream for UnixStream {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::Disk as _;
+    use crate::real::disk::RealDisk;
+    use crate::real::platform::Native;
     use crate::real::run;
+
+    #[test]
+    fn a_directory_with_only_a_socket_counts_as_empty() {
+        let dir = tempfile::tempdir().unwrap();
+        run(async move {
+            let _listener = listen(&dir.path().join("socket"), 0o600, 8).unwrap();
+            assert!(RealDisk::<Native>::new().list(dir.path()).unwrap().is_empty());
+        })
+        .unwrap();
+    }
 
     #[test]
     fn a_live_socket_and_other_files_are_never_removed() {
