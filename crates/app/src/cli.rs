@@ -121,7 +121,8 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
         }
         ValueKind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
         ValueKind::Value => arg.action(ArgAction::Set),
-        ValueKind::List => arg.action(ArgAction::Append),
+        // An ACL rule that denies a command starts with a hyphen.
+        ValueKind::List => arg.action(ArgAction::Append).allow_hyphen_values(flag.name == "rule"),
     }
 }
 
@@ -276,6 +277,13 @@ mod tests {
         assert_eq!(table.name, "config show");
         assert_eq!((flags.get("name"), flags.get("output")), (None, Some("json")));
         assert!(parsed(&["quorate", "status", "--json", "--output", "table"]).is_err());
+    }
+
+    #[test]
+    fn an_acl_rule_may_start_with_a_hyphen() {
+        let args = ["quorate", "user", "add", "--rule", "-flushdb", "shop"];
+        let flags = parsed(&args).unwrap().flags;
+        assert_eq!((flags.get("rule"), flags.get("name")), (Some("-flushdb"), Some("shop")));
     }
 
     #[test]
