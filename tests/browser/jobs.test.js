@@ -91,6 +91,18 @@ test("large, malformed and deleted jobs do not hide the other jobs", async (t) =
   await sees(page, "eve@example.com");
 });
 
+test("a user who may read only some keys sees the rest, and causes few denials", async (t) => {
+  const keys = ["rq:failed:*", "rq:job:*", "bull:video:wait", "bull:video:paused"];
+  const rules = ["on", ">reads", "+@read", "+info", ...keys.map((it) => `%R~${it}`)];
+  await node.run(["ACL", "SETUSER", "partial", ...rules], ["ACL", "LOG", "RESET"]);
+  const httpCredentials = { username: "partial", password: "reads" };
+  const page = await open(t, `${node.url}#/queues/0/RQ:failed:reports`, { httpCredentials });
+  assert.match((await rows(page))[0], /^operator.truediv .*Cannot read the job's error: NOPERM/);
+  await page.goto(`${node.url}#/queues/0/BullMQ:waiting:video`);
+  await sees(page, "Permission denied.");
+  assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /bull:video:4/);
+});
+
 test("pages continue across priority lists and across results", async (t) => {
   const numbers = Array.from({ length: 44 }, (_, at) => at + 10);
   const message = (/** @type {number} */ id) => JSON.stringify({ headers: { id }, properties: {} });

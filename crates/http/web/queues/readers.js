@@ -137,11 +137,15 @@ export const rq = {
     const entry = textOf(element);
     const id = key.startsWith("rq:wip:") ? entry.replace(/:[\da-f]{32}$/, "") : entry;
     return fromHash({ db, key: `rq:job:${id}`, id }, RQ_FIELDS, async (fields) => {
-      if (fields.exc_info || fields.status === "finished") return rqJob(fields);
+      const hasRun = fields.ended_at || ["failed", "stopped"].includes(textOf(fields.status));
+      if (!hasRun || fields.exc_info || fields.status === "finished") return rqJob(fields);
       // Current versions store the exception in a stream of results instead of `exc_info`.
       const results = `rq:results:${id}`;
-      const [bytes] = await query([["MEMORY", "USAGE", results]], { db });
+      const [bytes] = await query([["MEMORY", "USAGE", results]], { db }, /^NOPERM/);
       if (bytes === null) return rqJob(fields);
+      if (bytes.error) {
+        return { ...(await rqJob(fields)), note: `Cannot read the job's error: ${bytes.error}` };
+      }
       if (bytes > VALUE_BYTES_MAX) return { ...(await rqJob(fields)), note: tooLarge(results) };
       const [[last]] = await query([["XREVRANGE", results, "+", "-", "COUNT", 1]], { db });
       const at = last?.[1].indexOf("exc_string") ?? -1;
@@ -193,7 +197,11 @@ export async function readJobs(source, offset) {
       position += step;
     }
   }
-  const jobs = await Promise.all(found.map((it) => reader.read(db, it.key, it.element)));
+  const jobs = [];
+  // Each denied command is an audit record, so the first job alone tests the user's permissions.
+  for (const batch of [found.slice(0, 1), found.slice(1)]) {
+    jobs.push(...(await Promise.all(batch.map((it) => reader.read(db, it.key, it.element)))));
+  }
   return { jobs, total, next: position < total ? position : null };
 }
 
