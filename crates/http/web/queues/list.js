@@ -113,7 +113,12 @@ function jobTable(db, jobs) {
     { title: "Data", kind: "data", cell: data },
     { title: "Status", needs: "status", cell: (it) => brief(it.status) },
     { title: "Attempts", needs: "attempts", cell: (it) => brief(it.attempts) },
-    { title: "Error", needs: "error", kind: "data", cell: (it) => brief(it.error) },
+    {
+      title: "Error",
+      needs: "error",
+      kind: "data",
+      cell: (it) => brief(it.error?.replace(/\s+/g, " ").trim()),
+    },
     {
       title: "Last attempt",
       needs: "endedMs",
