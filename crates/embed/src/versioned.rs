@@ -24,6 +24,7 @@
 mod lease;
 pub(crate) mod local;
 mod lock;
+mod retrying;
 mod watch;
 
 use std::time::Duration;

@@ -100,6 +100,25 @@ fn a_holder_without_a_majority_is_told_before_another_gets_the_lock() {
 }
 
 #[test]
+fn a_waiter_retries_without_a_leader_until_the_timeout_of_its_handle() {
+    run(async {
+        let cluster = Cluster::start(3).await.unwrap();
+        let keys = |name, timeout| cluster.store(name).timeout(timeout).versioned();
+        let (long, short) = (keys("n3", LONG), keys("n3", Duration::from_secs(8)));
+        let holder = keys("n1", LONG).lock("l", TTL).await.unwrap();
+        let mut watch = contenders(&long).await;
+        let (mut patient, mut impatient) = (pin!(long.lock("l", TTL)), pin!(short.lock("l", TTL)));
+        queued(patient.as_mut(), &mut watch).await;
+        queued(impatient.as_mut(), &mut watch).await;
+        cluster.partition(&["n3"]);
+        assert!(impatient.await.is_err());
+        cluster.heal();
+        assert!(holder.release().await.unwrap());
+        assert!(patient.await.unwrap().release().await.unwrap());
+    });
+}
+
+#[test]
 fn waiters_come_in_order_and_those_that_are_dropped_or_revoked_are_passed_over() {
     run(async {
         let node = alone().await;

@@ -10,6 +10,7 @@ use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
 use quorate_api::versioned::{Client as _, election, first};
 use tokio::sync::mpsc;
 
+use super::retrying::Retrying;
 use super::{
     Compare, KeyRange, KeyValue, Lease, Observed, Refusal, Versioned, WatchRequest, owned,
 };
@@ -123,8 +124,9 @@ impl Versioned {
     async fn claim(&self, claim: Claim, ttl: Duration) -> Result<Option<Lock>, Error> {
         let lease = self.lease(ttl).await?;
         let claim = Claim { lease: lease.id(), ..claim };
-        let waiting =
-            self.on_node(|local, _| async move { Ok(lock::acquire(&local, claim).await?) });
+        let waiting = self.on_node(|local, timeout| async move {
+            Ok(lock::acquire(&Retrying::new(local, timeout), claim).await?)
+        });
         let lost = async {
             lease.lost().await;
             Ok(Outcome::Lost)
