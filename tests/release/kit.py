@@ -28,6 +28,9 @@ JOBS = int(os.environ.get("RELEASED_JOBS", "4"))
 RESERVATIONS: list[socket.socket] = []
 Result = TypeVar("Result")
 
+# No check may reach the cluster in the developer's saved connection.
+os.environ["QUORATE_CONNECTION"] = "off"
+
 
 def home():
     """A temporary folder that goes away with the program (unless RELEASED_KEEP is set)."""
@@ -247,8 +250,8 @@ class Resp:
 
 
 def text_of(value):
-    """Bytes as text that JSON can hold; long ones by their hash."""
-    if len(value) > 4000:
+    """Bytes as text that JSON can hold; long ones by their hash. INFO stays text, because its fields are compared."""
+    if len(value) > 4000 and not value.removeprefix(b"txt:").startswith(b"# Server\r\n"):
         return f"<{len(value)} bytes, sha256 {hashlib.sha256(value).hexdigest()[:16]}>"
     return value.decode("latin-1")
 

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
 use quorate_api::traffic::Tap;
+use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret, Sharding};
 use quorate_consensus::{GroupId, Pace, Share};
@@ -85,6 +86,9 @@ pub struct Config {
     pub cluster_mode: bool,
     /// Whether Redis Cluster clients see the leaders of the shards as masters.
     pub cluster_direct_routing: bool,
+    /// Whether this node reports itself to Redis clients as a primary without replicas, even as a
+    /// follower. Use the same value on every member.
+    pub always_primary: bool,
     /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
     /// The version shown in INFO, metrics and the audit log. It defaults to this crate's version,
@@ -127,9 +131,16 @@ pub struct Config {
     pub history_bytes: Option<u64>,
     /// How often an idle watcher receives a progress notification, if it has requested them.
     pub watch_progress_interval: std::time::Duration,
+    /// The maximum number of conditions, or of operations per branch, in a transaction on versioned
+    /// keys that this node accepts. The value is clamped to the range from 128 to 131,072.
+    pub txn_ops_max: usize,
     /// The `host:port` on which to serve health checks and `/metrics`, without TLS or
     /// authentication.
     pub metrics_addr: Option<String>,
+    /// The path of a Unix socket on which to serve Redis, HTTP and etcd clients, without TLS.
+    pub unix_socket: Option<PathBuf>,
+    /// The permission bits of the socket file. The default is `0o600`.
+    pub unix_socket_mode: u32,
     /// The backup schedule. The node only uses it to report status and to retain unarchived log
     /// entries. `quorate serve` creates the backups and stores the archive files.
     pub backups: Option<Schedule>,
@@ -217,6 +228,7 @@ impl Config {
             scrub_every: self.scrub_every,
             patience: self.patience,
             busy_reply_threshold: self.busy_reply_threshold,
+            txn_limits: TxnLimits::new(self.txn_ops_max),
         }
     }
 
@@ -274,6 +286,7 @@ impl Config {
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             cluster_mode: false,
             cluster_direct_routing: false,
+            always_primary: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),
@@ -291,7 +304,10 @@ impl Config {
             history_bytes: None,
             // With etcd's default of ten minutes, a watcher might resume at a compacted revision.
             watch_progress_interval: std::time::Duration::from_secs(5),
+            txn_ops_max: TxnLimits::DEFAULT.per_branch(),
             metrics_addr: None,
+            unix_socket: None,
+            unix_socket_mode: 0o600,
             backups: None,
             backups_on_data_volume: Arc::default(),
             io_threads: 0,

@@ -140,6 +140,19 @@ const ADDRESSES: Family = Family {
             "An additional listen address that serves only /metrics, /health, /livez and /readyz. \
              This address never requires TLS or authentication.",
         ),
+        Flag::file(
+            "unix-socket",
+            "Also serve Redis, HTTP and etcd clients on a Unix socket at this path. Passwords and \
+             ACL rules apply, but the socket never uses TLS or client certificates.",
+        ),
+        Flag::value(
+            "unix-socket-access",
+            "WHO",
+            "Who may connect to --unix-socket: the node's own user (`owner`, mode 600), also the \
+             file's group (`group`, 660), or every local user (`all`, 666).",
+        )
+        .offer(Offer::OneOf(&["owner", "group", "all"]))
+        .default("owner"),
         Flag::value(
             "advertise",
             "HOST[:PORT]",
@@ -320,7 +333,8 @@ const DATA: Family = Family {
              members that use the memory engine applies to the whole cluster. With either engine, \
              this setting also limits the memory for large replies and for the results of COPY \
              and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of \
-             the host's memory or of the cgroup limit, whichever is lower.",
+             the host's memory or of the cgroup limit, whichever is lower. A flag, variable or \
+             configuration file can also specify a percentage of that memory, such as 50%.",
         ),
         Flag::value(
             "max-memory-policy",
@@ -465,6 +479,13 @@ const BEHAVIOUR: Family = Family {
         )
         .default(quorate_api::topology::MASTER_NAME),
         Flag::switch(
+            "always-primary",
+            "Report this node to Redis clients as a primary without replicas, even if it is a \
+             follower. Use this flag behind a load balancer, because some clients refuse to write \
+             to a replica. Sentinel clients still find the leader, but no replicas. Set this flag \
+             on all members.",
+        ),
+        Flag::switch(
             "cluster-mode",
             "Enable support for Redis Cluster clients. These clients see the leader as the only \
              master. Other clients are unaffected, unless they detect cluster mode automatically. \
@@ -476,6 +497,14 @@ const BEHAVIOUR: Family = Family {
              clients then spread their load over the nodes, but a client that scans every master \
              sees each key several times. Set this flag on all members.",
         ),
+        Flag::value(
+            "max-txn-ops",
+            "NUMBER",
+            "The maximum number of conditions, or of operations per branch, in a transaction on \
+             versioned (etcd) keys, from 128 to 131072. Other writes wait while a transaction is \
+             applied. Use the same value on all members.",
+        )
+        .default("128"),
         Flag::value(
             "watch-progress-interval",
             "TIME",
