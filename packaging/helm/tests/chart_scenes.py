@@ -203,6 +203,23 @@ def bootstrap(release: Release) -> None:
     release.run(POD[0], "quorate", "status")
 
 
+def earlier_cluster(release: Release) -> None:
+    """a cluster that was installed without always-primary does not get that mode"""
+    labels = {"app": "earlier"}
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "quorate", "image": "localhost/quorate"}]}}
+    stateful_sets = STATEFUL_SET.removesuffix(f"/{NAME}")
+
+    def is_enabled() -> bool:
+        values = "--set=image=localhost/quorate,existingSecret=earlier,fullnameOverride=earlier"
+        return "QUORATE_ALWAYS_PRIMARY" in release.api.helm("install", "earlier", CHART, values, "--dry-run=server", "--take-ownership")
+
+    assert is_enabled()
+    spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": pod}
+    release.api.call("POST", stateful_sets, {"metadata": {"name": "earlier"}, "spec": spec})
+    assert not is_enabled()
+    release.api.call("DELETE", f"{stateful_sets}/earlier")
+
+
 def restart(release: Release) -> None:
     """all pods are killed, and come back with new addresses"""
     release.kubelet.held = set(POD[1:])
@@ -411,7 +428,10 @@ def five_at_once(release: Release) -> None:
 
 
 # Each scene begins where the one before it has ended.
-SCENES = [bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down, rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down]
+SCENES = [
+    earlier_cluster, bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down,
+    rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down,
+]
 if os.environ.get("QUORATE_TEST_ALL"):
     SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
 
