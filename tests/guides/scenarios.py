@@ -85,8 +85,6 @@ def members(cluster: Cluster, page: Page) -> None:
 
 def replace_machines(cluster: Cluster, page: Page) -> None:
     cluster.create(zones=True)
-    # A new cluster records its members' zones, and rejects other membership changes meanwhile.
-    until("all zones are recorded", lambda: cluster.run("quorate member list").count("eu-1") == 3)
     cluster.run(page["member policy"])
     cluster.hosts["n4"].start(page["serve"])
     until("n4 is a spare with a zone", lambda: re.search(r"n4 .* eu-1a +spare", cluster.run(page["member list"])))
