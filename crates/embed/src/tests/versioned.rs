@@ -2,7 +2,7 @@
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_api::versioned::{first, lock};
 
@@ -100,18 +100,22 @@ fn a_holder_without_a_majority_is_told_before_another_gets_the_lock() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test measures how long a call retries")]
 fn a_waiter_retries_without_a_leader_until_the_timeout_of_its_handle() {
     run(async {
         let cluster = Cluster::start(3).await.unwrap();
         let keys = |name, timeout| cluster.store(name).timeout(timeout).versioned();
-        let (long, short) = (keys("n3", LONG), keys("n3", Duration::from_secs(8)));
+        let timeout = Duration::from_secs(8);
+        let (long, short) = (keys("n3", LONG), keys("n3", timeout));
         let holder = keys("n1", LONG).lock("l", TTL).await.unwrap();
         let mut watch = contenders(&long).await;
         let (mut patient, mut impatient) = (pin!(long.lock("l", TTL)), pin!(short.lock("l", TTL)));
         queued(patient.as_mut(), &mut watch).await;
         queued(impatient.as_mut(), &mut watch).await;
+        let partitioned_at = Instant::now();
         cluster.partition(&["n3"]);
         assert!(impatient.await.is_err());
+        assert!(partitioned_at.elapsed() >= timeout, "the waiter gave up before its timeout");
         cluster.heal();
         assert!(holder.release().await.unwrap());
         assert!(patient.await.unwrap().release().await.unwrap());
