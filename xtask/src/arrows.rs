@@ -27,6 +27,7 @@ const CRATES: &[Row] = &[
     row("env", "quorate-env", &[]),
     row("engine", "quorate-engine", &[]),
     row("api", "quorate-api", &[]),
+    row("json", "quorate-json", &[]),
     row("script", "quorate-script", &["api"]),
     row("rdb", "quorate-rdb", &["api"]),
     row("keyspace", "quorate-keyspace", &["engine", "api", "rdb"]),
