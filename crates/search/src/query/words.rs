@@ -1,0 +1,121 @@
+//! Parses the clauses that search TEXT fields: words, affixes and phrases.
+
+use std::sync::Arc;
+
+use super::parser::{Parsed, Parser, combine};
+use super::scanner::{Scanner, unescape};
+use super::{Affix, Clause, Dialect, TextPattern};
+use crate::{Error, Field, text};
+
+impl<'a> Parser<'a, '_> {
+    /// Parses the operand of a text field modifier, which searches only `fields`.
+    pub(super) fn scoped(&mut self, fields: Vec<&'a Field>) -> Parsed<'a> {
+        self.scope = Some(fields.into());
+        // In dialect 1, the modifier covers consecutive words up to the first stop word.
+        let covers_words = self.dialect == Dialect::One && self.at_word();
+        let mut operands = Vec::new();
+        while let Some(operand) = self.operand()? {
+            operands.push(operand);
+            if !covers_words || !self.at_word() {
+                break;
+            }
+        }
+        let ends_scope = self.at_group_end() || self.scanner.peek() == Some(b'@');
+        if !ends_scope {
+            self.require_dialect_2("a text field modifier that is followed by another clause")?;
+        }
+        self.refuse_ambiguous_operand()?;
+        self.scope = None;
+        Ok(combine(operands, Clause::And))
+    }
+
+    /// Returns whether the next token is a literal word that is not a prefix pattern.
+    pub(super) fn at_word(&mut self) -> bool {
+        self.scanner.peek();
+        let mut ahead = self.scanner;
+        ahead.term().is_ok() && !ahead.accept_adjacent("*")
+    }
+
+    pub(super) fn word(&mut self) -> Parsed<'a> {
+        let is_literal = self.at_word();
+        let (affix, mut word) = self.pattern()?;
+        word.make_ascii_lowercase();
+        match affix {
+            Some(affix) => self.text_clause(TextPattern::Affix(affix, word)),
+            None if word.is_empty() => self.text_clause(TextPattern::Empty),
+            None if is_literal && self.definition.stop_words.contains(&word) => Ok(None),
+            None => self.text_clause(TextPattern::Word { word, stem: None }),
+        }
+    }
+
+    /// Reads and unescapes a term or parameter, with an optional `*` on either side.
+    pub(super) fn pattern(&mut self) -> Result<(Option<Affix>, Vec<u8>), Error> {
+        let has_leading_star = self.scanner.accept("*");
+        let term = unescape(self.term_or_parameter()?);
+        let affix = match (has_leading_star, self.scanner.accept_adjacent("*")) {
+            (false, false) => None,
+            (false, true) => Some(Affix::Prefix),
+            (true, false) => Some(Affix::Suffix),
+            (true, true) => Some(Affix::Infix),
+        };
+        Ok((affix, term))
+    }
+
+    /// Reads a string in double quotes, without removing its escapes.
+    pub(super) fn quoted(&mut self) -> Result<Vec<u8>, Error> {
+        self.scanner.expect("\"")?;
+        let string = self.scanner.quoted()?;
+        if string.starts_with(b"$") || self.scanner.accept_adjacent("*") {
+            let feature = "a quoted parameter or prefix";
+            return Err(Error::unsupported(feature, "remove the quotes and escape punctuation"));
+        }
+        Ok(string.to_vec())
+    }
+
+    pub(super) fn phrase(&mut self) -> Parsed<'a> {
+        let phrase = self.quoted()?.to_ascii_lowercase();
+        if self.dialect == Dialect::One && !self.is_plain_phrase(&phrase) {
+            self.require_dialect_2("an empty phrase, or one with punctuation or stop words,")?;
+        }
+        if phrase.is_empty() {
+            return self.text_clause(TextPattern::Empty);
+        }
+        // Redis keeps the stop words and backslashes of a phrase, although documents lose theirs.
+        let mut words = Vec::new();
+        for word in text::split(&phrase) {
+            self.count_item()?;
+            words.push(word.to_vec());
+        }
+        self.text_clause(TextPattern::Phrase(words))
+    }
+
+    /// Returns whether both dialects split `phrase` into the same words. Dialect 1 uses the syntax
+    /// of queries and rejects stop words, whereas dialect 2 uses the tokenizer of documents.
+    fn is_plain_phrase(&self, phrase: &[u8]) -> bool {
+        let mut scanner = Scanner::new(phrase);
+        if phrase.contains(&b'\\') || scanner.peek().is_none() {
+            return false;
+        }
+        for word in text::split(phrase) {
+            scanner.peek();
+            let term = scanner.term().unwrap_or_default();
+            if term != word || self.definition.stop_words.contains(word) {
+                return false;
+            }
+        }
+        scanner.peek().is_none()
+    }
+
+    fn text_clause(&self, pattern: TextPattern) -> Parsed<'a> {
+        let fields = self.scope.as_ref().unwrap_or(&self.text_fields);
+        if matches!(pattern, TextPattern::Empty) && !fields.iter().any(|field| field.index_empty) {
+            return Err(empty_not_indexed());
+        }
+        Ok(Some(Clause::Text(Arc::clone(fields), pattern)))
+    }
+}
+
+pub(super) fn empty_not_indexed() -> Error {
+    let message = "the field does not index empty strings; declare it with `INDEXEMPTY`";
+    Error::invalid(message.to_owned())
+}

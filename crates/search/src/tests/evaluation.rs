@@ -1,0 +1,87 @@
+//! Tests of matching, distances and work budgets.
+
+use super::{Pairs, SCHEMA, define, hash, matches, parse, run, unlimited};
+use crate::vector::QueryVector;
+use crate::{Algorithm, Collector, Element, ErrorKind, Metric, Value, VectorOptions, Work};
+
+#[test]
+fn words_are_split_at_exactly_the_separators_of_redis() {
+    let separates = |character: &char| matches("xx yy", &[("t", &format!("xx{character}yy"))]);
+    let separators: String = ('\0'..='\u{a0}').filter(separates).collect();
+    assert_eq!(separators, "\t !\"#$%&'()*+,-./:;<=>?@[]^`{|}~");
+    for separator in separators.chars() {
+        assert!(!matches("xx", &[("t", &format!("xx\\{separator}yy"))]));
+    }
+}
+
+#[test]
+fn a_phrase_needs_all_of_its_words_in_one_value() {
+    assert!(matches("\"xx xx yy\"", &[("t", "xx xx xx yy")]));
+    assert!(!matches("\"xx xx\"", &[("t", "xx")]));
+    assert!(!matches("\"xx yy\"", &[("t", "xx"), ("u", "yy")]));
+}
+
+#[test]
+fn distances_equal_their_definitions_for_every_block_remainder_and_unaligned_input() {
+    for dimension in 1..70_u8 {
+        let left: Vec<f64> = (0..dimension).map(|index| f64::from(index % 7) - 2.5).collect();
+        let right: Vec<f64> = (0..dimension).map(|index| f64::from(index) + 1.0).collect();
+        let dot = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
+        let product = dot(&left, &right);
+        for (metric, expected) in [
+            (Metric::L2, dot(&left, &left) + dot(&right, &right) - 2.0 * product),
+            (Metric::InnerProduct, 1.0 - product),
+            (Metric::Cosine, 1.0 - product / (dot(&left, &left) * dot(&right, &right)).sqrt()),
+        ] {
+            for element in [Element::Float32, Element::Float64] {
+                let dimension = left.len();
+                let options =
+                    VectorOptions { algorithm: Algorithm::Flat, element, dimension, metric };
+                let mut bytes = vec![0];
+                for number in left.iter().chain(&right) {
+                    element.encode(*number, &mut bytes);
+                }
+                let (query, stored) = bytes[1..].split_at(options.bytes());
+                let actual = QueryVector::new(options, query).distance(stored);
+                assert!((actual - expected).abs() < 1e-6, "{options:?}: {actual} != {expected}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_undefined_distance_is_the_farthest_and_ties_prefer_the_first_key() {
+    let definition = define(&SCHEMA.replace("L2", "COSINE")).unwrap();
+    let search = parse(&definition, "*=>[KNN 1 @v $v]", "PARAMS 2 v <1> DIALECT 2").unwrap();
+    let documents = [0.0, -1.0, -1.0].map(|number| Pairs(vec![("v", Value::Number(number))]));
+    assert_eq!(run(&search, &documents).rows[0].key, [1]);
+}
+
+#[test]
+fn a_document_that_exceeds_the_budget_can_be_offered_again() {
+    let definition = define(SCHEMA).unwrap();
+    let words = "word, ".repeat(500) + "last";
+    let zeros = "0".repeat(3000);
+    let document = hash(&[("t", &words), ("g", &words), ("n", &zeros)]);
+    for query in ["last", "\"word last\"", "*as*", "@g:{last}", "@n:[0 0]"] {
+        let search = parse(&definition, query, "").unwrap();
+        let mut work = unlimited();
+        Collector::new(&search).offer(b"key", &document, &mut work).unwrap();
+        // The query reads 3,000 bytes, and so does the validation of the number.
+        assert!(work.records() > 6000 / 256, "{query}");
+        let mut collector = Collector::new(&search);
+        let refused = collector.offer(b"key", &document, &mut Work::new(work.records() - 1));
+        assert_eq!(refused.unwrap_err().kind(), ErrorKind::Budget);
+        assert!(collector.offer(b"key", &document, &mut Work::new(work.records())).unwrap());
+        assert_eq!(collector.finish().total, 1);
+    }
+}
+
+#[test]
+fn text_is_not_read_if_a_tag_excludes_the_document() {
+    let definition = define(SCHEMA).unwrap();
+    let search = parse(&definition, "word @g:{red}", "").unwrap();
+    let text = "x".repeat(10_000);
+    let offered = Collector::new(&search).offer(b"key", &hash(&[("t", &text)]), &mut Work::new(1));
+    assert_eq!(offered, Ok(false));
+}

@@ -1,0 +1,148 @@
+//! Computes distances between vectors that are stored as unaligned little-endian floats.
+
+/// The number of independent partial sums. The compiler cannot reorder floating-point additions,
+/// so a single sum would not vectorize. The fixed order also gives every processor the same result.
+/// With 16 sums, the loop is unrolled but not vectorized at optimization level 2.
+const LANES: usize = 32;
+
+/// The algorithm that a vector field declares. Both algorithms are searched exactly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Algorithm {
+    /// FLAT.
+    Flat,
+    /// HNSW.
+    Hnsw,
+}
+
+/// The type of a vector's elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Element {
+    /// FLOAT32.
+    Float32,
+    /// FLOAT64.
+    Float64,
+}
+
+/// A distance metric, as Redis defines it. A smaller distance means a nearer vector.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Metric {
+    /// The squared Euclidean distance.
+    L2,
+    /// One minus the inner product.
+    InnerProduct,
+    /// One minus the cosine similarity. The distance to a zero vector is NaN.
+    Cosine,
+}
+
+/// The attributes of a VECTOR field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VectorOptions {
+    /// The declared algorithm, retained for FT.INFO.
+    pub algorithm: Algorithm,
+    /// TYPE.
+    pub element: Element,
+    /// DIM, the number of elements.
+    pub dimension: usize,
+    /// DISTANCE_METRIC.
+    pub metric: Metric,
+}
+
+impl VectorOptions {
+    /// Returns the size of one encoded vector.
+    pub(crate) fn bytes(&self) -> usize {
+        match self.element {
+            Element::Float32 => self.dimension * size_of::<f32>(),
+            Element::Float64 => self.dimension * size_of::<f64>(),
+        }
+    }
+}
+
+impl Element {
+    pub(crate) fn encode(self, number: f64, vector: &mut Vec<u8>) {
+        match self {
+            Self::Float32 => vector.extend_from_slice(&narrow(number).to_le_bytes()),
+            Self::Float64 => vector.extend_from_slice(&number.to_le_bytes()),
+        }
+    }
+
+    /// Rounds `number` to the precision of this type, in which Redis compares distances.
+    pub(crate) fn round(self, number: f64) -> f64 {
+        match self {
+            Self::Float32 => f64::from(narrow(number)),
+            Self::Float64 => number,
+        }
+    }
+
+    fn inner_product(self, left: &[u8], right: &[u8]) -> f64 {
+        match self {
+            Self::Float32 => f64::from(sum(left, right, f32::from_le_bytes, |a, b| a * b)),
+            Self::Float64 => sum(left, right, f64::from_le_bytes, |a, b| a * b),
+        }
+    }
+
+    fn squared_distance(self, left: &[u8], right: &[u8]) -> f64 {
+        match self {
+            Self::Float32 => sum(left, right, f32::from_le_bytes, |a, b| (a - b) * (a - b)).into(),
+            Self::Float64 => sum(left, right, f64::from_le_bytes, |a, b| (a - b) * (a - b)),
+        }
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "rounding to FLOAT32 is intended")]
+fn narrow(number: f64) -> f32 {
+    number as f32
+}
+
+/// The vector of a query, with its norm computed once for all documents.
+#[derive(Debug)]
+pub(crate) struct QueryVector {
+    pub(crate) options: VectorOptions,
+    bytes: Vec<u8>,
+    squared_norm: f64,
+}
+
+impl QueryVector {
+    pub(crate) fn new(options: VectorOptions, bytes: &[u8]) -> Self {
+        let squared_norm = options.element.inner_product(bytes, bytes);
+        Self { options, bytes: bytes.to_vec(), squared_norm }
+    }
+
+    /// Returns the distance to `other`, which must have the same size.
+    pub(crate) fn distance(&self, other: &[u8]) -> f64 {
+        assert_eq!(self.bytes.len(), other.len());
+        let element = self.options.element;
+        element.round(match self.options.metric {
+            Metric::L2 => element.squared_distance(&self.bytes, other),
+            Metric::InnerProduct => 1.0 - element.inner_product(&self.bytes, other),
+            Metric::Cosine => {
+                let norms = (self.squared_norm * element.inner_product(other, other)).sqrt();
+                1.0 - element.inner_product(&self.bytes, other) / norms
+            }
+        })
+    }
+}
+
+/// Sums `term` over the corresponding elements of two vectors.
+fn sum<Float: Copy + Default + std::ops::AddAssign, const BYTES: usize>(
+    left: &[u8],
+    right: &[u8],
+    decode: impl Fn([u8; BYTES]) -> Float,
+    term: impl Fn(Float, Float) -> Float,
+) -> Float {
+    let (left_blocks, left_rest) = left.as_chunks::<BYTES>().0.as_chunks::<LANES>();
+    let (right_blocks, right_rest) = right.as_chunks::<BYTES>().0.as_chunks::<LANES>();
+    let mut lanes = [Float::default(); LANES];
+    for (left, right) in left_blocks.iter().zip(right_blocks) {
+        for ((lane, left), right) in lanes.iter_mut().zip(left).zip(right) {
+            *lane += term(decode(*left), decode(*right));
+        }
+    }
+    let mut total = Float::default();
+    for lane in lanes {
+        total += lane;
+    }
+    for (left, right) in left_rest.iter().zip(right_rest) {
+        total += term(decode(*left), decode(*right));
+    }
+    total
+}
