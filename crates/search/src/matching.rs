@@ -11,7 +11,7 @@ use crate::{Document, Error, Field, FieldKind, Search, Work, document};
 
 /// A shorter prefix, suffix or infix matches nothing, as with the default MINPREFIX of Redis.
 const AFFIX_BYTES_MIN: usize = 2;
-/// Comparisons and vector arithmetic process this many bytes in one step of work.
+/// Comparisons process this many bytes in one step of work.
 const STEP_BYTES: usize = 16;
 
 /// A document that matches the query.
@@ -240,7 +240,6 @@ impl Matcher<'_> {
         let Some(vector) = document::vector(self.document, field, query.options, self.work)? else {
             return Ok(None);
         };
-        self.work.charge(vector.len() / STEP_BYTES)?;
-        Ok(Some(query.distance(&vector)))
+        query.distance(&vector, self.work).map(Some)
     }
 }

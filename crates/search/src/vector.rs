@@ -1,5 +1,13 @@
 //! Computes distances between vectors that are stored as unaligned little-endian floats.
 
+use std::ops::Range;
+
+use crate::{Error, Work};
+
+/// Vectorized arithmetic processes this many bytes in one step of work.
+const STEP_BYTES: usize = 16;
+/// Within this range of squared norms, overflow and underflow cannot distort a cosine.
+const SAFE_SQUARED_NORMS: Range<f64> = 1e-30..1e30;
 /// The number of independent partial sums. The compiler cannot reorder floating-point additions,
 /// so a single sum would not vectorize. The fixed order also gives every processor the same result.
 /// With 16 sums, the loop is unrolled but not vectorized at optimization level 2.
@@ -73,6 +81,18 @@ impl Element {
         }
     }
 
+    /// Returns a FLOAT64 vector with the same direction, whose largest element has magnitude 1.
+    fn rescale(self, vector: &[u8]) -> Vec<u8> {
+        let numbers: Vec<f64> = match self {
+            Self::Float32 => {
+                vector.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes).into()).collect()
+            }
+            Self::Float64 => vector.as_chunks().0.iter().copied().map(f64::from_le_bytes).collect(),
+        };
+        let largest = numbers.iter().map(|number| number.abs()).fold(0.0, f64::max);
+        numbers.iter().flat_map(|number| (number / largest).to_le_bytes()).collect()
+    }
+
     fn inner_product(self, left: &[u8], right: &[u8]) -> f64 {
         match self {
             Self::Float32 => f64::from(sum(left, right, f32::from_le_bytes, |a, b| a * b)),
@@ -108,17 +128,32 @@ impl QueryVector {
     }
 
     /// Returns the distance to `other`, which must have the same size.
-    pub(crate) fn distance(&self, other: &[u8]) -> f64 {
+    pub(crate) fn distance(&self, other: &[u8], work: &mut Work) -> Result<f64, Error> {
         assert_eq!(self.bytes.len(), other.len());
         let element = self.options.element;
-        element.round(match self.options.metric {
+        work.charge(other.len() / STEP_BYTES)?;
+        Ok(element.round(match self.options.metric {
             Metric::L2 => element.squared_distance(&self.bytes, other),
             Metric::InnerProduct => 1.0 - element.inner_product(&self.bytes, other),
-            Metric::Cosine => {
-                let norms = (self.squared_norm * element.inner_product(other, other)).sqrt();
-                1.0 - element.inner_product(&self.bytes, other) / norms
-            }
-        })
+            Metric::Cosine => 1.0 - self.cosine(other, work)?,
+        }))
+    }
+
+    fn cosine(&self, other: &[u8], work: &mut Work) -> Result<f64, Error> {
+        let element = self.options.element;
+        let squared_norm = element.inner_product(other, other);
+        if SAFE_SQUARED_NORMS.contains(&self.squared_norm)
+            && SAFE_SQUARED_NORMS.contains(&squared_norm)
+        {
+            let norms = (self.squared_norm * squared_norm).sqrt();
+            return Ok(element.inner_product(&self.bytes, other) / norms);
+        }
+        // A norm that underflows to zero would make this vector the nearest to unrelated queries.
+        work.charge(other.len())?;
+        let left = element.rescale(&self.bytes);
+        let right = element.rescale(other);
+        let product = |left, right| Element::Float64.inner_product(left, right);
+        Ok(product(&left, &right) / (product(&left, &left) * product(&right, &right)).sqrt())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Pairs, SCHEMA, define, hash, matches, parse, run, unlimited};
 use crate::vector::QueryVector;
-use crate::{Algorithm, Collector, Element, ErrorKind, Metric, Value, VectorOptions, Work};
+use crate::{Algorithm, Collector, Element, ErrorKind, Metric, Search, Value, VectorOptions, Work};
 
 #[test]
 fn words_are_split_at_exactly_the_separators_of_redis() {
@@ -42,7 +42,8 @@ fn distances_equal_their_definitions_for_every_block_remainder_and_unaligned_inp
                     element.encode(*number, &mut bytes);
                 }
                 let (query, stored) = bytes[1..].split_at(options.bytes());
-                let actual = QueryVector::new(options, query).distance(stored);
+                let actual =
+                    QueryVector::new(options, query).distance(stored, &mut unlimited()).unwrap();
                 assert!((actual - expected).abs() < 1e-6, "{options:?}: {actual} != {expected}");
             }
         }
@@ -84,4 +85,30 @@ fn text_is_not_read_if_a_tag_excludes_the_document() {
     let text = "x".repeat(10_000);
     let offered = Collector::new(&search).offer(b"key", &hash(&[("t", &text)]), &mut Work::new(1));
     assert_eq!(offered, Ok(false));
+}
+
+#[test]
+fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
+    for (name, element, scales) in [
+        ("FLOAT32", Element::Float32, [1.0, 1e-30, 1e-22, 1e19, 1e30]),
+        ("FLOAT64", Element::Float64, [1.0, 1e-300, 1e-100, 1e100, 1e300]),
+    ] {
+        let schema = format!("SCHEMA v VECTOR FLAT 6 TYPE {name} DIM 2 DISTANCE_METRIC COSINE");
+        let definition = define(&schema).unwrap();
+        let documents = scales.map(|scale| {
+            Pairs(vec![("v", Value::Number(3.0 * scale)), ("v", Value::Number(-4.0 * scale))])
+        });
+        for scale in scales {
+            let mut vector = Vec::new();
+            element.encode(scale, &mut vector);
+            element.encode(0.0, &mut vector);
+            let arguments: [&[u8]; 7] =
+                [b"*=>[KNN 5 @v $v]", b"DIALECT", b"2", b"PARAMS", b"2", b"v", &vector];
+            let rows = run(&Search::parse(&definition, &arguments).unwrap(), &documents).rows;
+            assert_eq!(rows.len(), documents.len());
+            for row in rows {
+                assert!((row.distance.unwrap() - 0.4).abs() < 1e-6, "{name} {scale:e}: {row:?}");
+            }
+        }
+    }
 }
