@@ -6,6 +6,10 @@ use crate::budget::Budget;
 use crate::error::Error;
 use crate::value::{Content, Members, Value};
 
+/// The cost of checking that one name is unique. It is less than a slow step, because a document
+/// that is full of four-byte members must still parse and validate within the work limit.
+const NAME_CHECK_UNITS: u64 = 6;
+
 /// Tests for deep equality. The order of members is ignored, but `1` differs from `1.0`.
 pub(crate) fn equal(left: Value<'_>, right: Value<'_>, budget: &mut Budget) -> Result<bool, Error> {
     budget.charge_visits(1)?;
@@ -62,7 +66,7 @@ pub(crate) fn has_duplicate_names(
     if members.len() < 2 {
         return Ok(false);
     }
-    budget.charge_slow_steps(members.len())?;
+    budget.charge(members.len() as u64 * NAME_CHECK_UNITS)?;
     let mut names: Vec<&[u8]> = members.map(|(name, _)| name).collect();
     names.sort_unstable();
     Ok(names.windows(2).any(|pair| pair.first() == pair.last()))

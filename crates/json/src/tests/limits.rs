@@ -7,7 +7,7 @@ use crate::limits::{
     NUMBER_BYTES_MAX, PATH_BYTES_MAX, PATH_STEPS_MAX, TEXT_BYTES_MAX, WORK_MAX,
 };
 use crate::write::Change;
-use crate::{Budget, Document, Error, Excerpt, PrintOptions, format, parse, print};
+use crate::{Budget, Document, Error, Excerpt, PrintOptions, format, parse, print, validate};
 
 fn nested(levels: usize) -> String {
     format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels))
@@ -167,4 +167,24 @@ fn quoted_input_is_truncated_and_has_no_line_breaks() {
     assert_eq!(quote(&longest), longest);
     assert_eq!(quote(&format!("{longest}y")), format!("{longest}..."));
     assert_eq!(quote("a\r\nb"), "a  b");
+}
+
+/// Writes can build a document in parts, but an export or import must process it in one command.
+#[test]
+fn the_densest_documents_can_be_restored_within_the_work_limit() {
+    let members: Vec<_> = (0..128).map(|code| format!(r#""\u{code:04x}":false"#)).collect();
+    let object = format!("{{{}}}", members.join(","));
+    let escapes = format!("\"{}\"", r"\u0000".repeat(255));
+    for element in [&object, &escapes, "false", "0.5", r#"{"":null,"a":null}"#] {
+        let json = format!("[{}]", [element; 32].join(","));
+        let [mut parsing, mut validation, mut printing] = <[Budget; 3]>::default();
+        let sample = parse(json.as_bytes(), usize::MAX, &mut parsing).unwrap();
+        validate(&sample.0, &mut validation).unwrap();
+        print(sample.root(), PrintOptions::default(), &mut printing).unwrap();
+        let copies = DOCUMENT_BYTES_MAX / (sample.0.len() - format::CONTAINER_HEADER_BYTES);
+        for budget in [parsing, validation, printing] {
+            let work = budget.spent() * copies as u64;
+            assert!(work <= WORK_MAX, "{work} units for an array of {element:.40}");
+        }
+    }
 }
