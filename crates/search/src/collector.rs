@@ -120,7 +120,7 @@ fn sort_value(
     field: &Field,
     work: &mut Work,
 ) -> Result<Option<Vec<u8>>, Error> {
-    let Some(value) = document.values(field).next() else { return Ok(None) };
+    let Some(value) = document.values(field)?.next() else { return Ok(None) };
     if field.kind == FieldKind::Numeric {
         return Ok(value.number(work)?.map(|number| encode_number(number).to_vec()));
     }

@@ -15,12 +15,16 @@ pub trait Document {
     /// - yield one [`Value::Bytes`] for a hash field;
     /// - yield each match of a JSON path. If the only match is an array, yield its elements
     ///   instead, or [`Value::Null`] if the array is empty;
-    /// - yield the same values on every call, and count the work of finding them.
+    /// - yield the same values on every call, and count the work of finding them;
+    /// - fail if the lookup exceeds a budget or limit, because omitted values cause wrong results.
     ///
     /// The values of a VECTOR field form a single vector. FT.CREATE must therefore refuse a vector
     /// path that can have several matches.
-    fn values(&self, field: &Field) -> Box<dyn Iterator<Item = Value<'_>> + '_>;
+    fn values(&self, field: &Field) -> Result<Values<'_>, Error>;
 }
+
+/// The values of a document's field.
+pub type Values<'a> = Box<dyn Iterator<Item = Value<'a>> + 'a>;
 
 /// One value of a document's field.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -73,7 +77,7 @@ pub(crate) fn vector<'a>(
     work: &mut Work,
 ) -> Result<Option<Cow<'a, [u8]>>, Error> {
     let mut encoded = Vec::new();
-    for value in document.values(field).take(options.dimension + 1) {
+    for value in document.values(field)?.take(options.dimension + 1) {
         work.charge(1)?;
         match value {
             Value::Bytes(bytes) if bytes.len() == options.bytes() => return Ok(Some(bytes.into())),
@@ -98,11 +102,11 @@ pub(crate) fn is_indexable(
         {
             continue;
         }
-        for value in document.values(field) {
+        for value in document.values(field)? {
             work.charge(VISIT_STEPS)?;
             let fits = match (field.kind, value) {
                 (_, Value::Null) => true,
-                (FieldKind::Tag(_), Value::Boolean(_)) => document.values(field).nth(1).is_none(),
+                (FieldKind::Tag(_), Value::Boolean(_)) => document.values(field)?.nth(1).is_none(),
                 (FieldKind::Numeric, _) => value.number(work)?.is_some(),
                 (FieldKind::Vector(_), _) => false,
                 _ => matches!(value, Value::Bytes(_) | Value::String(_)),

@@ -25,6 +25,11 @@ pub struct Error {
 }
 
 impl Error {
+    /// Creates the error of a failed [`Document`](crate::Document) lookup from a one-line message.
+    pub fn new(kind: ErrorKind, message: String) -> Self {
+        Self { kind, message }
+    }
+
     /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
         self.kind

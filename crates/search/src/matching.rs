@@ -56,7 +56,7 @@ impl Matcher<'_> {
             Clause::And(operands) => self.intersection(operands)?,
             Clause::Or(operands) => self.union(operands)?,
             Clause::Not(operand) => !self.clause(operand)?,
-            Clause::Missing(field) => self.document.values(field).next().is_none(),
+            Clause::Missing(field) => self.document.values(field)?.next().is_none(),
             Clause::Tags(field, set) => self.tags(field, set)?,
             Clause::Range(field, range) => self.range(field, range)?,
             Clause::Text(fields, pattern) => self.text(fields, pattern)?,
@@ -98,7 +98,7 @@ impl Matcher<'_> {
     }
 
     fn range(&mut self, field: &Field, range: &impl RangeBounds<f64>) -> Result<bool, Error> {
-        for value in self.document.values(field) {
+        for value in self.document.values(field)? {
             if value.number(self.work)?.is_some_and(|number| range.contains(&number)) {
                 return Ok(true);
             }
@@ -108,7 +108,7 @@ impl Matcher<'_> {
 
     fn tags(&mut self, field: &Field, set: &TagSet) -> Result<bool, Error> {
         let mut folded = Vec::new();
-        for value in self.document.values(field) {
+        for value in self.document.values(field)? {
             let Some(string) = value.string(self.work)? else { continue };
             for tag in set.options.split(string) {
                 self.work.charge(VISIT_STEPS)?;
@@ -132,7 +132,7 @@ impl Matcher<'_> {
     fn text(&mut self, fields: &[&Field], pattern: &TextPattern) -> Result<bool, Error> {
         for field in fields {
             self.work.charge(VISIT_STEPS)?;
-            for value in self.document.values(field) {
+            for value in self.document.values(field)? {
                 if let Some(string) = value.string(self.work)?
                     && self.text_value(field, string, pattern)?
                 {

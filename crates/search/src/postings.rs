@@ -58,7 +58,8 @@ pub enum Plan {
     Union(Vec<Self>),
 }
 
-/// Returns the terms of a document's TAG and NUMERIC fields. Fails only if `work` is exhausted.
+/// Returns the terms of a document's TAG and NUMERIC fields. Fails only if `work` is exhausted or
+/// a lookup in `document` fails.
 ///
 /// Values of the wrong type are skipped, and do not affect other fields. The terms therefore remain
 /// sufficient if a malformed hash field expires.
@@ -73,7 +74,7 @@ pub fn terms(
         if field.no_index || !matches!(field.kind, FieldKind::Tag(_) | FieldKind::Numeric) {
             continue;
         }
-        for value in document.values(field) {
+        for value in document.values(field)? {
             if let FieldKind::Tag(options) = field.kind {
                 let Some(string) = value.string(work)? else { continue };
                 for tag in options.split(string) {

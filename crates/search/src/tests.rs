@@ -6,7 +6,7 @@ mod limits;
 mod parsing;
 mod postings;
 
-use crate::{Collector, Definition, Document, Error, Field, Results, Search, Value, Work};
+use crate::{Collector, Definition, Document, Error, Field, Results, Search, Value, Values, Work};
 
 const SCHEMA: &str = "SCHEMA t TEXT u TEXT g TAG INDEXEMPTY c TAG CASESENSITIVE n NUMERIC \
     v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
@@ -36,9 +36,9 @@ impl Random {
 struct Pairs<'a>(Vec<(&'a str, Value<'a>)>);
 
 impl Document for Pairs<'_> {
-    fn values(&self, field: &Field) -> Box<dyn Iterator<Item = Value<'_>> + '_> {
+    fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
         let pairs = self.0.iter().filter(|pair| pair.0.as_bytes() == field.identifier);
-        Box::new(pairs.map(|pair| pair.1).collect::<Vec<_>>().into_iter())
+        Ok(Box::new(pairs.map(|pair| pair.1).collect::<Vec<_>>().into_iter()))
     }
 }
 

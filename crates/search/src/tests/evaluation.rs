@@ -2,7 +2,10 @@
 
 use super::{Pairs, SCHEMA, define, hash, matches, parse, run, unlimited};
 use crate::vector::QueryVector;
-use crate::{Algorithm, Collector, Element, ErrorKind, Metric, Search, Value, VectorOptions, Work};
+use crate::{
+    Algorithm, Collector, Document, Element, Error, ErrorKind, Field, Metric, Search, Value,
+    Values, VectorOptions, Work, terms,
+};
 
 #[test]
 fn words_are_split_at_exactly_the_separators_of_redis() {
@@ -111,4 +114,25 @@ fn the_cosine_distance_does_not_depend_on_the_magnitudes() {
             }
         }
     }
+}
+
+/// A document whose paths exceed the caller's budget.
+struct Interrupted;
+
+impl Document for Interrupted {
+    fn values(&self, _: &Field) -> Result<Values<'_>, Error> {
+        Err(Error::new(ErrorKind::Budget, "interrupted".to_owned()))
+    }
+}
+
+#[test]
+fn a_failed_lookup_is_an_error_rather_than_a_missing_field() {
+    let definition = define(&format!("{SCHEMA} INDEXMISSING")).unwrap();
+    for query in ["*", "word", "@g:{x}", "@n:[0 1]", "-ismissing(@v)", "@v:[VECTOR_RANGE 1 $v]"] {
+        let search = parse(&definition, query, "PARAMS 2 v <1> DIALECT 2").unwrap();
+        let offered = Collector::new(&search).offer(b"key", &Interrupted, &mut unlimited());
+        assert_eq!(offered.unwrap_err().to_string(), "interrupted", "{query}");
+    }
+    let error = terms(&definition, &Interrupted, &mut unlimited()).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Budget);
 }
