@@ -18,6 +18,8 @@ from .waves import CONNECTIONS, KEYS, VALUE, Waves
 
 SHARDS, RUNS, WAVES, LONE_SETS, INDEPENDENT_SETS = 4, 3, 20, 100, 2500
 BALANCE_SECONDS = 15
+# A connection moves to a front thread only after 64 commands.
+INDEPENDENT_SETS_WITH_FRONTS = 30_000
 
 
 def leading_fewest_shards(nodes: Sequence[Any]) -> Any:
@@ -52,12 +54,12 @@ def writes_per_pipeline(clients: Waves) -> float:
     return (clients.segments() - before) / (WAVES * CONNECTIONS)
 
 
-def independent_sets(port: int) -> None:
-    command = f"redis-benchmark -q -p {port} -t set -d {len(VALUE)} -r {KEYS} -n {INDEPENDENT_SETS} -c {CONNECTIONS}"
+def independent_sets(port: int, sets: int) -> None:
+    command = f"redis-benchmark -q -p {port} -t set -d {len(VALUE)} -r {KEYS} -n {sets} -c {CONNECTIONS}"
     subprocess.run(command.split(), stdout=subprocess.DEVNULL, check=True, timeout=DEADLINE_SECONDS)
 
 
-def measure(nodes: Sequence[Any], asked: Any, *, warm_up_seconds: int) -> list[Row]:
+def measure(nodes: Sequence[Any], asked: Any, *, warm_up_seconds: int, sets: int = INDEPENDENT_SETS) -> list[Row]:
     warm_at = time.monotonic() + warm_up_seconds
     clients, link = Waves(asked.port), asked.resp()
 
@@ -78,7 +80,7 @@ def measure(nodes: Sequence[Any], asked: Any, *, warm_up_seconds: int) -> list[R
         calls = median("calls", lone_sets) / LONE_SETS
         lockstep = median("syncs", lambda: clients.run("SET", depth=1, waves=WAVES)) / WAVES
         writes = min(writes_per_pipeline(clients) for _ in range(RUNS))
-        independent = median("syncs", lambda: independent_sets(asked.port)) / INDEPENDENT_SETS * CONNECTIONS
+        independent = median("syncs", lambda: independent_sets(asked.port, sets)) / sets * CONNECTIONS
     return [("a lone SET: system calls of all nodes", calls, 26),
             ("GET 50x16: socket writes per pipeline", writes, None),
             ("50 SETs in lockstep: syncs of all nodes", lockstep, None),
@@ -92,3 +94,6 @@ def count(binary: str, work: Path) -> Iterator[Row]:
     with running(binary, work, "--tick-ms=200", f"--shards={SHARDS}") as nodes:
         for what, found, limit in measure(nodes, leading_fewest_shards(nodes), warm_up_seconds=20):
             yield f"{SHARDS} shards, {what}", found, limit
+    with running(binary, work, "--tick-ms=200", f"--shards={SHARDS}", "--front-threads=4") as nodes:
+        for what, found, limit in measure(nodes, leading_fewest_shards(nodes), warm_up_seconds=20, sets=INDEPENDENT_SETS_WITH_FRONTS):
+            yield f"{SHARDS} shards, 4 fronts, {what}", found, limit

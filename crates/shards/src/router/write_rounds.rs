@@ -21,8 +21,10 @@ use quorate_env::{Clock, Mono};
 
 use super::exchange::Gathered;
 
-/// The longest time for which a write waits for other clients.
-const WAIT_MAX: Duration = Duration::from_millis(3);
+/// The longest time for which a write waits for other clients. A round's first write may arrive
+/// just after the previous round was sent, so this must exceed a commit plus the clients' round
+/// trip on a busy node. Otherwise healthy rounds time out, and the waiting stays suspended.
+const WAIT_MAX: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A round is complete when at most one in this many clients is missing.
 const MISSING_ONE_IN: usize = 16;
@@ -330,6 +332,20 @@ mod tests {
     }
 
     #[test]
+    fn late_clients_wait_for_a_round_that_takes_several_milliseconds() {
+        let mut rounds = with_in_flight(45);
+        for _ in 0..10 {
+            assert!(write(&mut rounds, 3, 1));
+            advance(5 * COMMIT_TIME);
+            assert!(holds(&mut rounds));
+            answer(&mut rounds, 0, 45);
+            advance(2 * COMMIT_TIME);
+            assert!(write(&mut rounds, 21, 1));
+            assert!(!write(&mut rounds, 21, 1));
+        }
+    }
+
+    #[test]
     fn another_request_a_full_batch_or_many_writes_end_the_round() {
         let mut rounds = with_in_flight(48);
         assert!(write(&mut rounds, 1, 1));
@@ -378,7 +394,7 @@ mod tests {
     #[test]
     fn repeated_timeouts_suspend_the_waiting_for_a_limited_time() {
         let mut rounds = with_in_flight(48);
-        for _ in 0..1000 {
+        for _ in 0..300 {
             write(&mut rounds, 8, 1);
             advance(WAIT_MAX);
             assert!(!holds(&mut rounds));
