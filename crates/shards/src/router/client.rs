@@ -143,7 +143,7 @@ impl Client {
                 self.mode.enforce_order();
             }
             if is_plain_write && part.shard != ShardId::ROOT {
-                routes.rounds.on_write();
+                routes.rounds.allow_wait();
                 if self.queue.is_empty() && self.round.is_none() {
                     self.round = Some(routes.rounds.join());
                 }
@@ -470,6 +470,10 @@ impl Client {
         routes.held_bytes -= self.held_bytes;
         for session in self.sessions.all {
             routes.queue_boxed(session.upstream, self.sessions.id, BoxedRequest::Close);
+            // A blocked command must be withdrawn immediately.
+            if session.sent.is_empty() && routes.upstream(session.upstream).is_some() {
+                routes.rounds.allow_wait();
+            }
             if let Some(upstream) = routes.upstream(session.upstream)
                 && !session.sent.is_empty()
             {

@@ -266,6 +266,7 @@ impl UpstreamSessions {
         }
         if let Some(caller) = new_settings {
             routes.queue_boxed(upstream, id, BoxedRequest::Caller(caller));
+            routes.rounds.allow_wait();
         }
         let tracked = saved.tracked.as_deref().map(|all| match (&part.target, &saved.work) {
             (PartScope::Keys(_, positions), Work::Command(command)) => {

@@ -6,7 +6,7 @@
 //! clients have joined, and each shard then commits its share of the round as one entry. All
 //! routers of a node share the rounds, because each front thread would otherwise cause an entry.
 //!
-//! Only plain writes wait. Any other request, such as a read, a script, a blocking command or a
+//! Only plain writes wait. Any other command, such as a read, a script, a blocking command or a
 //! retry, ends the round immediately. Batches keep their order, so no request overtakes a write.
 //!
 //! If a round times out, the node stops counting the missing clients, whose shard may be stalled.
@@ -41,8 +41,8 @@ pub(super) type Epoch = u64;
 #[derive(Default)]
 struct Counts {
     requests: usize,
-    /// How many of the requests are plain writes.
-    writes: usize,
+    /// How many of the requests [may wait](WriteRounds::allow_wait).
+    deferrable: usize,
     clients: usize,
     has_full_batch: bool,
 }
@@ -99,9 +99,9 @@ impl Rounds {
 
     fn may_wait(&self, shards: usize) -> bool {
         shards > 1
-            && self.open.writes == self.open.requests
+            && self.open.deferrable == self.open.requests
             && !self.open.has_full_batch
-            && self.open.writes < WRITES_PER_SHARD_MAX * shards
+            && self.open.deferrable < WRITES_PER_SHARD_MAX * shards
             && self.active >= CLIENTS_MIN.max(CLIENTS_PER_SHARD_MIN * shards)
     }
 
@@ -145,7 +145,7 @@ impl Unreported {
         let next = Self { epoch: rounds.epoch, ..Self::default() };
         let Self { epoch, queued, answered } = std::mem::replace(self, next);
         rounds.open.requests += queued.requests;
-        rounds.open.writes += queued.writes;
+        rounds.open.deferrable += queued.deferrable;
         rounds.open.has_full_batch |= queued.has_full_batch;
         if epoch == rounds.epoch {
             rounds.open.clients += queued.clients;
@@ -172,10 +172,11 @@ impl WriteRounds {
         self.local.queued.requests += 1;
     }
 
-    /// Records that one of the requests is a plain write, which may wait.
+    /// Records that one of the requests may wait: a plain write, or the opening or closing of a
+    /// session. Otherwise a client that connects or changes its thread would end several rounds.
     #[inline]
-    pub(super) fn on_write(&mut self) {
-        self.local.queued.writes += 1;
+    pub(super) fn allow_wait(&mut self) {
+        self.local.queued.deferrable += 1;
     }
 
     /// Records that a batch was sent early because of its size, which ends the round.
@@ -290,7 +291,7 @@ mod tests {
             rounds.join();
             for _ in 0..depth {
                 rounds.on_request();
-                rounds.on_write();
+                rounds.allow_wait();
             }
         }
         holds(rounds)
