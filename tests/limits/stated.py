@@ -65,6 +65,21 @@ USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX", row("user
 ROLES = limit("roles", "4 MiB", ONLY_GRPC, "ROLES_BYTES_MAX", row("total size of all etcd roles", "64"))
 USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX", row("users"))
 
+# JSON documents
+
+DOCUMENT = limit("document", "32 MiB", ONLY_RESP, "", row("JSON document"))
+DOCUMENT_DEPTH = limit("document-depth", "128", COMMANDS, "", row("JSON document"))
+DOCUMENT_NUMBER = limit("document-number", "4,096", COMMANDS, "", row("JSON document"))
+DOCUMENT_PATH = limit("document-path", "64 KiB", COMMANDS, "", row("JSON path"))
+DOCUMENT_STEPS = limit("document-steps", "256", COMMANDS, "", row("JSON path"))
+DOCUMENT_FILTERS = limit("document-filters", "32", COMMANDS, "", row("JSON path"))
+DOCUMENT_MATCHES = limit("document-matches", "1,048,576", ONLY_RESP, "", row("JSON path"))
+DOCUMENT_WORK = limit("document-work", "67,108,864", ONLY_RESP, "", row("work of one JSON command", "32"),
+                      elsewhere=("crates/json/src/tests/limits.rs::commands_reach_the_work_limit_at_their_golden_counts",
+                                 "a client can't observe the units"))
+DOCUMENT_MSET = limit("document-mset", "64 MiB", ONLY_RESP, "JSON_MSET_BYTES_MAX", row("total size of the documents that one `JSON.MSET` writes"))
+DOCUMENT_RESP = limit("document-resp", "30", COMMANDS, "JSON_RESP_DEPTH_MAX", row("levels of arrays and objects that `JSON.RESP` returns"))
+
 # Versioned keys
 
 TXN_ROW, CALLS_ROW = "transaction on versioned keys", "concurrent etcd calls per connection"

@@ -21,6 +21,7 @@ fn example(kind: Kind) -> (&'static str, &'static str) {
         Kind::Zset => ("ZADD @ # member-#", "0 -1 WITHSCORES"),
         Kind::Hash => ("HSET @ field-# value-#", ""),
         Kind::Stream => ("XADD @ #-1 field value-#", "- +"),
+        Kind::Json => ("JSON.MERGE @ $ {\"member-#\":[#,0.5]}", ""),
     }
 }
 
@@ -39,7 +40,8 @@ fn read(cluster: &Cluster, kind: Kind, key: &str) -> (String, u64, Value) {
     if let (Kind::Set | Kind::Hash, Value::Array(items)) = (kind, &mut content) {
         items.sort_by_cached_key(|item| format!("{item:?}"));
     }
-    (cluster.ask(0, &["TYPE", key]), cluster.ask(0, &[name(kind.length_command()), key]), content)
+    let length = if kind == Kind::Json { "JSON.OBJLEN" } else { name(kind.length_command()) };
+    (cluster.ask(0, &["TYPE", key]), cluster.ask(0, &[length, key]), content)
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 
 use crate::cluster::{Cluster, ENGINES};
 
-const SCRIPTS: [(&str, &str); 20] = [
+const SCRIPTS: [(&str, &str); 21] = [
     ("strings", include_str!("scripts/strings.resp")),
     ("comparisons", include_str!("scripts/comparisons.resp")),
     ("bits", include_str!("scripts/bits.resp")),
@@ -28,12 +28,15 @@ const SCRIPTS: [(&str, &str); 20] = [
     ("sets", include_str!("scripts/sets.resp")),
     ("sorts", include_str!("scripts/sorts.resp")),
     ("streams", include_str!("scripts/streams.resp")),
+    ("documents", include_str!("scripts/documents.resp")),
     ("references", include_str!("scripts/references.resp")),
     ("blocking", include_str!("scripts/blocking.resp")),
 ];
 
 /// The words of a line; double quotes keep spaces together, and `\n` in them is a newline.
+/// `\"` is a literal double quote.
 fn words(line: &str) -> Vec<String> {
+    let line = line.replace("\\\"", "\0");
     let quoted = line.split('"').enumerate();
     let words = quoted.flat_map(|(at, part)| -> Vec<String> {
         if at % 2 == 1 {
@@ -42,7 +45,7 @@ fn words(line: &str) -> Vec<String> {
             part.split_whitespace().map(str::to_owned).collect()
         }
     });
-    words.collect()
+    words.map(|word| word.replace('\0', "\"")).collect()
 }
 
 fn send(stream: &mut TcpStream, words: &[String]) {

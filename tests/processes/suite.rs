@@ -30,6 +30,7 @@ mod curl;
 mod damage;
 mod data_commands;
 mod directory;
+mod documents;
 mod engine;
 mod etcd;
 mod every_member;

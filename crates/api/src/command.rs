@@ -15,6 +15,7 @@ mod hash;
 mod hyperloglog;
 mod id;
 mod internal;
+mod json;
 mod list;
 pub mod missing;
 mod pubsub;
@@ -27,12 +28,14 @@ mod stream;
 mod string;
 pub mod subcommand;
 mod transaction;
+mod upgrade;
 mod versioned;
 
 pub use category::{CATEGORIES, Categories};
 pub use cost::Cost;
 pub use id::CommandId;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
+pub use upgrade::{format_refusal, needs_upgrade};
 
 /// The first cluster format whose log may hold a command. A new command needs a format higher than
 /// any in `command/released.txt`, because a node of a released version stops at an unknown command.
@@ -42,7 +45,7 @@ struct Format(u64);
 pub const FORMAT_NEWEST: u64 = 5;
 
 /// The families in the order of the documentation.
-const FAMILIES: [&[Spec]; 17] = [
+const FAMILIES: [&[Spec]; 18] = [
     string::COMMANDS,
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,
@@ -52,6 +55,7 @@ const FAMILIES: [&[Spec]; 17] = [
     sorted_set::COMMANDS,
     geo::COMMANDS,
     stream::COMMANDS,
+    json::COMMANDS,
     generic::COMMANDS,
     versioned::COMMANDS,
     script::COMMANDS,

@@ -36,6 +36,8 @@ pub enum Class {
     Evicted,
     /// `t`: stream commands.
     Stream,
+    /// `d`: JSON commands, which a module provides in Redis.
+    Module,
     /// `n`: a key was created.
     New = 12,
     /// `o`: a whole value was replaced.
@@ -125,8 +127,8 @@ mod tests {
     fn each_class_has_its_letter() {
         use Class::*;
         let classes = [Generic, String, List, Set, Hash, SortedSet, Expired, Evicted, Stream];
-        let classes = classes.into_iter().chain([New, Overwritten, TypeChanged]);
-        for (class, letter) in classes.zip(b"g$lshzxetnoc") {
+        let classes = classes.into_iter().chain([Module, New, Overwritten, TypeChanged]);
+        for (class, letter) in classes.zip(b"g$lshzxetdnoc") {
             assert_eq!(KeyEvents::parse(&[*letter]), Some(KeyEvents(1 << class as u16)));
         }
         assert_eq!(KeyEvents::parse(b"EcnA").unwrap().to_string(), "AncE");

@@ -14,12 +14,13 @@ pub enum Kind {
     Zset = 4,
     Hash = 5,
     Stream = 6,
+    Json = 7,
 }
 
 impl Kind {
     /// All types, in the order in which messages list them.
-    pub const ALL: [Self; 6] =
-        [Self::String, Self::Hash, Self::List, Self::Set, Self::Zset, Self::Stream];
+    pub const ALL: [Self; 7] =
+        [Self::String, Self::Hash, Self::List, Self::Set, Self::Zset, Self::Stream, Self::Json];
 
     /// The type with this number.
     #[inline]
@@ -43,9 +44,19 @@ impl Kind {
         self.row().1
     }
 
-    /// Returns the command that reports the length of a value of this type.
+    /// Returns the command that reports the length of a value of this type. No command reports
+    /// the length of a document from its key alone, so documents use their content command.
     pub fn length_command(self) -> Id {
         self.row().2
+    }
+
+    /// Returns the first cluster format whose state may contain this type.
+    pub const fn format(self) -> u64 {
+        match self {
+            Self::String => 1,
+            Self::List | Self::Set | Self::Zset | Self::Hash | Self::Stream => 2,
+            Self::Json => 5,
+        }
     }
 
     fn row(self) -> (&'static str, Id, Id) {
@@ -56,6 +67,7 @@ impl Kind {
             Self::Zset => ("zset", Id::Zrange, Id::Zcard),
             Self::Hash => ("hash", Id::Hgetall, Id::Hlen),
             Self::Stream => ("stream", Id::Xrange, Id::Xlen),
+            Self::Json => ("ReJSON-RL", Id::JsonGet, Id::JsonGet),
         }
     }
 }

@@ -153,11 +153,18 @@ pub const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
 pub const LEASE_END_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of milliseconds by which the clock for lease expiry advances in one step.
 pub const LEASE_STEP_MS_MAX: i64 = 500;
+/// The maximum total size of the documents that one JSON.MSET writes. The command holds all of them
+/// in memory until it knows that no write fails.
+pub const JSON_MSET_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// The maximum number of nested arrays and objects that JSON.RESP returns. The list of matches and
+/// the innermost values take the remaining levels of [`NESTING_MAX`].
+pub const JSON_RESP_DEPTH_MAX: usize = 30;
 /// The maximum nesting depth of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 
 // Each level of a transaction is a map and a list in the reply; a range and MULTI add four.
 const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < NESTING_MAX);
+const _: () = assert!(JSON_RESP_DEPTH_MAX + 2 <= NESTING_MAX);
 const _: () = assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX < COMMAND_BYTES_MAX);
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < ENTRY_BYTES_MAX);
 const _: () =

@@ -146,7 +146,7 @@ pub fn reaches_keys(spec: &Spec) -> bool {
 /// Returns true if the router splits the command into parts when its keys hash to several slots.
 #[inline]
 pub fn is_divided(id: Id) -> bool {
-    matches!(id, Id::Mget | Id::Exists | Id::Touch | Id::Del | Id::Unlink)
+    matches!(id, Id::Mget | Id::JsonMget | Id::Exists | Id::Touch | Id::Del | Id::Unlink)
 }
 
 /// True for a command that makes its transaction a block of an import.

@@ -7,6 +7,7 @@
 
 use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_rdb::document::may_match_many;
 use quorate_rdb::{Key, Piece, Rebuild};
 
 use super::blocks::Blocks;
@@ -58,6 +59,11 @@ impl Inexact {
 fn is_inexact(args: Args<'_>) -> bool {
     match args.at(0).to_ascii_uppercase().as_slice() {
         b"SORT" | b"GEOSEARCHSTORE" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" => true,
+        // These writes can differ if a path has repeated or nested matches, or if a number is
+        // rounded or overflows (`docs/decisions/0088`).
+        b"JSON.NUMINCRBY" | b"JSON.NUMMULTBY" | b"JSON.NUMPOWBY" => true,
+        b"JSON.MSET" => args.iter_from(2).step_by(3).any(may_match_many),
+        name if name.starts_with(b"JSON.") => may_match_many(args.at(2)),
         // A sum of three scores depends on their order.
         b"ZUNIONSTORE" | b"ZINTERSTORE" => number(args.at(2)) > Some(2),
         // An approximate trim is passed on as an exact one, up to where the first node begins. With

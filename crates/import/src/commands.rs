@@ -441,7 +441,9 @@ mod tests {
             ("HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v", "HSETEX h KEEPTTL FIELDS 1 f v"),
             ("QUIT", r#""QUIT": only Redis write commands"#),
             ("IMPORT END", r#""IMPORT": only Redis write commands"#),
-            ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),
+            ("json.set k $ 1", "Same"),
+            ("JSON.MSET tmp:1 $ 1 k $ 2", "JSON.MSET k $ 2"),
+            ("bf.add k 1", r#""BF.ADD" of key "k" of database 2: Quorate has no such"#),
             ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --db, --match or"#),
         ] {
             let meant = meant(line, Origin::Whole);

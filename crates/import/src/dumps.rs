@@ -9,7 +9,7 @@ use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{
     Connection, Endpoint, Info, field, items, put_command, text,
 };
-use quorate_rdb::Kind;
+use quorate_rdb::{Kind, document};
 use quorate_resp::Value;
 
 use super::board::{Board, Retries};
@@ -184,6 +184,7 @@ impl<'a> Dumps<'a> {
         sink: &mut dyn Sink,
     ) -> Outcome<Vec<&'k [u8]>> {
         let (mut rest, mut gone) = (keys, Vec::new());
+        let mut documents = Vec::new();
         let time: &[u8] = if self.is_exact { b"PEXPIRETIME" } else { b"PTTL" };
         self.retry(db, |it| {
             let mut commands = Vec::new();
@@ -201,8 +202,12 @@ impl<'a> Dumps<'a> {
                         if sink::wants(sink, it.selection, db) =>
                     {
                         let deadline_ms = u64::try_from(ms).ok().map(|ms| ms + from_ms);
-                        let kind =
-                            sink::dump((db, key), deadline_ms, &payload, it.selection, sink)?;
+                        let kind = if document::has_unknown_encoding(&payload) {
+                            documents.push((key, deadline_ms));
+                            None
+                        } else {
+                            sink::dump((db, key), deadline_ms, &payload, it.selection, sink)?
+                        };
                         if let Some(events) = it.events.filter(|_| kind == Some(Kind::Stream)) {
                             events.add_stream((db, key))?;
                         }
@@ -217,7 +222,35 @@ impl<'a> Dumps<'a> {
             }
             Ok(())
         })?;
+        for (key, deadline_ms) in documents {
+            if !self.fetch_document((db, key), deadline_ms, sink)? {
+                gone.push(key);
+            }
+        }
         Ok(gone)
+    }
+
+    /// Gives `sink` a document whose DUMP payload can't be decoded. Returns false if it is gone.
+    fn fetch_document(
+        &mut self,
+        (db, key): (u64, &[u8]),
+        deadline_ms: Option<u64>,
+        sink: &mut dyn Sink,
+    ) -> Outcome<bool> {
+        let text = match self.ask_of_each(db, &["JSON.GET"], &[key.to_vec()])?.pop() {
+            Some(Value::Bulk(text)) => text,
+            Some(Value::Nil) => return Ok(false),
+            Some(Value::Error(why)) => return Err(Halt::Failed(why).within(key_name(db, key))),
+            _ => return Err(self.connection.broken("unexpected reply to JSON.GET")),
+        };
+        match document::parse(&text) {
+            Ok(piece) => {
+                let payload = quorate_rdb::dump(&[piece]);
+                sink::dump((db, key), deadline_ms, &payload, self.selection, sink)?;
+            }
+            Err(cause) => sink.unfit(format!("{}: {cause}", key_name(db, key)))?,
+        }
+        Ok(true)
     }
 
     /// Keeps those of `keys` that the server lacks.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use quorate_client::redis::connection::{field, items};
-use quorate_rdb::{Counters, Field, Group, Id, Key, Kind, Pending, Piece};
+use quorate_rdb::{Counters, Field, Group, Id, Key, Kind, Pending, Piece, document};
 use quorate_resp::Value;
 
 use super::sketch;
@@ -92,6 +92,15 @@ fn int(number: u64) -> Value {
 fn string(reply: Value) -> Value {
     let registers = if let Value::Bulk(bytes) = &reply { sketch::registers(bytes) } else { None };
     registers.map_or(reply, |registers| Value::Array(vec![bulk(registers)]))
+}
+
+/// Sorts the members of all objects in JSON text. Deleting a member reorders the other members in
+/// Redis, but not in Quorate. Text that is too deep for the parser is compared unchanged.
+fn sorted_members(reply: Value) -> Value {
+    let Value::Bulk(text) = &reply else { return reply };
+    let Ok(mut json) = serde_json::from_slice::<serde_json::Value>(text) else { return reply };
+    json.sort_all_objects();
+    bulk(json.to_string())
 }
 
 fn counters(reply: Value) -> Value {
@@ -183,6 +192,10 @@ impl<'a> Probes<'a> {
         match piece {
             Piece::String(value) => {
                 self.add(&["GET"], Vec::new(), "value", string(bulk(value))).shape = string;
+            }
+            Piece::Json(json) => {
+                let expected = sorted_members(bulk(document::text(&json)));
+                self.add(&["JSON.GET"], Vec::new(), "document", expected).shape = sorted_members;
             }
             Piece::List(elements) => {
                 let range = vec![word(from), word(self.length.saturating_sub(1))];
@@ -278,7 +291,7 @@ impl<'a> Probes<'a> {
     /// The probes for the key as a whole, after its last piece.
     pub(crate) fn finish(mut self) -> Vec<Probe> {
         let length = match self.key.kind {
-            Kind::String => None,
+            Kind::String | Kind::Json => None,
             Kind::List => Some("LLEN"),
             Kind::Set => Some("SCARD"),
             Kind::Zset => Some("ZCARD"),

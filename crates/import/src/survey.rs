@@ -205,7 +205,7 @@ impl Sink for Survey {
 /// What an element needs besides its bytes. Small collections are packed into one record.
 fn element_bytes(kind: Kind, elements: usize) -> usize {
     match kind {
-        Kind::String => 0,
+        Kind::String | Kind::Json => 0,
         _ if elements <= 128 && kind != Kind::Stream => 3,
         Kind::List => 24,
         Kind::Hash | Kind::Set => 32,

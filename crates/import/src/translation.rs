@@ -10,7 +10,8 @@ use super::commands::{self, Meaning, is, is_beyond, number};
 use super::mapping::{Mapping, Selection};
 
 /// Their keys have nothing to do with each other, and may be any number.
-pub(crate) const LISTS_OF_KEYS: [&str; 5] = ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX"];
+pub(crate) const LISTS_OF_KEYS: [&str; 6] =
+    ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"];
 
 /// What becomes of `args`, which were executed in the source's `db`.
 pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
@@ -116,8 +117,9 @@ fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> 
 /// One of [`LISTS_OF_KEYS`], with only the keys whose places `is_kept`.
 pub(crate) fn with_keys(args: Args<'_>, is_kept: impl Fn(usize) -> bool) -> Option<OwnedArgs> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
-    let keys = Vec::from_iter(command::lookup(args.at(0))?.key_positions(args));
-    let width = if is_any(&["DEL", "UNLINK"]) { 1 } else { 2 };
+    let spec = command::lookup(args.at(0))?;
+    let keys = Vec::from_iter(spec.key_positions(args));
+    let width = usize::try_from(spec.keys.step).ok()?;
     let kept = Vec::from_iter(keys.iter().copied().filter(|at| is_kept(*at)));
     let count = kept.len().to_string();
     let head = [args.at(0)].into_iter().chain(is_any(&["MSETEX"]).then_some(count.as_bytes()));

@@ -49,11 +49,13 @@ impl Budget {
         self.charge(count as u64)
     }
 
-    pub(crate) fn charge_slow_steps(&mut self, count: usize) -> Result<(), Error> {
+    /// Charges for `count` slow steps, such as allocating the parts of a reply.
+    pub fn charge_slow_steps(&mut self, count: usize) -> Result<(), Error> {
         self.charge(count as u64 * SLOW_STEP_UNITS)
     }
 
-    pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+    /// Charges for copying or comparing `bytes`.
+    pub fn charge_bytes(&mut self, bytes: usize) -> Result<(), Error> {
         self.charge((bytes / BYTES_PER_UNIT) as u64)
     }
 }

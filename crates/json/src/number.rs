@@ -46,6 +46,15 @@ impl Number {
         }
     }
 
+    pub(crate) fn checked_pow(self, exponent: Self, pow: fn(f64, f64) -> f64) -> Option<Self> {
+        match (self, exponent) {
+            (Self::Integer(base), Self::Integer(exponent @ 0..)) => {
+                Self::from_integer(base.checked_pow(u32::try_from(exponent).ok()?)?)
+            }
+            _ => Self::from_double(pow(self.to_f64(), exponent.to_f64())),
+        }
+    }
+
     /// Compares two integers exactly, and any other pair as doubles.
     pub(crate) fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {

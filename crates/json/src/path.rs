@@ -118,3 +118,11 @@ impl Path {
         Ok(evaluate::select(steps, root, 1, budget)?.pop())
     }
 }
+
+/// Returns false only if the path has no wildcard, union, slice, filter or recursive step.
+/// It does not parse the path, so it is cheap enough for estimates.
+pub fn may_match_many(path: &[u8]) -> bool {
+    path.len() > PATH_BYTES_MAX
+        || path.iter().any(|byte| matches!(byte, b'*' | b',' | b':' | b'?'))
+        || path.windows(2).any(|pair| pair == b"..")
+}

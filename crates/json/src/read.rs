@@ -7,7 +7,7 @@ use crate::compare::equal;
 use crate::error::Error;
 use crate::path::{Dialect, Path, clamp_index};
 use crate::print::{PrintOptions, Printer};
-use crate::value::{Elements, Kind, PerMatch, Value};
+use crate::value::{Elements, Value};
 
 /// `JSON.GET`: prints the matches of `paths`, or the whole document if there is no path.
 ///
@@ -57,61 +57,6 @@ fn print_matches(
     }
 }
 
-/// `JSON.TYPE`: returns the type of each match.
-pub fn kinds(root: Value<'_>, path: &Path, budget: &mut Budget) -> Result<Vec<Kind>, Error> {
-    Ok(path.select(root, budget)?.into_iter().map(Value::kind).collect())
-}
-
-/// `JSON.STRLEN`: returns the length of each matching string, in bytes.
-pub fn string_length(
-    root: Value<'_>,
-    path: &Path,
-    budget: &mut Budget,
-) -> Result<PerMatch<usize>, Error> {
-    Ok(path.select(root, budget)?.iter().map(|value| Ok(value.as_string()?.len())).collect())
-}
-
-/// `JSON.ARRLEN`: returns the number of elements in each matching array.
-pub fn array_length(
-    root: Value<'_>,
-    path: &Path,
-    budget: &mut Budget,
-) -> Result<PerMatch<usize>, Error> {
-    Ok(path.select(root, budget)?.iter().map(|value| Ok(value.as_array()?.len())).collect())
-}
-
-/// `JSON.OBJLEN`: returns the number of members in each matching object.
-pub fn object_length(
-    root: Value<'_>,
-    path: &Path,
-    budget: &mut Budget,
-) -> Result<PerMatch<usize>, Error> {
-    Ok(path.select(root, budget)?.iter().map(|value| Ok(value.as_object()?.len())).collect())
-}
-
-/// `JSON.OBJKEYS`: returns the member names of each matching object, in insertion order.
-///
-/// The budget is charged for copying the names, because repeated matches multiply the reply.
-pub fn object_keys<'a>(
-    root: Value<'a>,
-    path: &Path,
-    budget: &mut Budget,
-) -> Result<PerMatch<Vec<&'a [u8]>>, Error> {
-    let mut results = Vec::new();
-    for value in path.select(root, budget)? {
-        match value.as_object() {
-            Ok(members) => {
-                budget.charge_slow_steps(members.len())?;
-                let names: Vec<&[u8]> = members.map(|(name, _)| name).collect();
-                budget.charge_bytes(names.iter().map(|name| name.len()).sum())?;
-                results.push(Ok(names));
-            }
-            Err(kind) => results.push(Err(kind)),
-        }
-    }
-    Ok(results)
-}
-
 /// The part of an array that `JSON.ARRINDEX` searches. Negative indexes count from the end.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SearchRange {
@@ -121,25 +66,8 @@ pub struct SearchRange {
     pub stop: i64,
 }
 
-/// `JSON.ARRINDEX`: returns the first index of `wanted` in each matching array.
+/// `JSON.ARRINDEX`: returns the first index of `wanted` among the `elements` of an array.
 pub fn array_index(
-    root: Value<'_>,
-    path: &Path,
-    wanted: Value<'_>,
-    range: SearchRange,
-    budget: &mut Budget,
-) -> Result<PerMatch<Option<usize>>, Error> {
-    let mut results = Vec::new();
-    for value in path.select(root, budget)? {
-        match value.as_array() {
-            Ok(elements) => results.push(Ok(find(elements, wanted, range, budget)?)),
-            Err(kind) => results.push(Err(kind)),
-        }
-    }
-    Ok(results)
-}
-
-fn find(
     elements: Elements<'_>,
     wanted: Value<'_>,
     range: SearchRange,

@@ -87,6 +87,11 @@ impl<'a> Value<'a> {
         self.bytes
     }
 
+    /// Copies the value into a document of its own.
+    pub fn to_document(self) -> Document {
+        Document(self.bytes.to_vec())
+    }
+
     /// Returns the type of the value.
     pub fn kind(self) -> Kind {
         match self.content() {

@@ -15,6 +15,6 @@ mod target;
 mod values;
 
 pub use arrays::{TrimRange, array_append, array_insert, array_pop, array_trim};
-pub use scalars::{increment, multiply, string_append, toggle};
+pub use scalars::{increment, multiply, power, string_append, toggle};
 pub use target::{Change, Outcome, Target};
 pub use values::{Condition, clear, create, delete, merge, set};

@@ -13,7 +13,7 @@ use crate::generic::{self, expire, kv};
 use crate::system::{
     backups, caches, eviction, functions, import, scripts, shared, staging, tables, users,
 };
-use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
+use crate::types::{bitmap, hash, hyperloglog, json, list, set, sorted_set, stream, string};
 use crate::versioned;
 
 /// Carries out a write.
@@ -73,20 +73,26 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::KvPut => kv::put(on, args),
         Id::KvDelete => kv::delete(on, args),
         Id::KvRestore | Id::KvLoad => generic::restore::restore(on, id, args),
-        Id::RestorePiece => generic::restore::restore_piece(on, args),
-        _ => match command::spec(id).family {
-            Family::Bitmap => bitmap::write(on, id, args),
-            Family::Hyperloglog => hyperloglog::write(on, id, args),
-            Family::Hash => hash::write(on, id, args),
-            Family::Set => set::write(on, id, args),
-            Family::List => list::write(on, id, args),
-            Family::SortedSet => sorted_set::write(on, id, args),
-            Family::Geo => sorted_set::geo::write(on, id, args),
-            Family::Stream => stream::write(on, id, args),
-            Family::Versioned => versioned::write(on, id, args),
-            _ => None,
-        }
-        .unwrap_or_else(|| Ok(no_such(on.name))),
+        Id::RestorePiece | Id::JsonRestore => generic::restore::restore_piece(on, args),
+        _ => write_in_family(on, id, args).unwrap_or_else(|| Ok(no_such(on.name))),
+    }
+}
+
+/// Passes a write to the module of its family. `None` if that module has no such command.
+#[inline]
+fn write_in_family(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+    match command::spec(id).family {
+        Family::Bitmap => bitmap::write(on, id, args),
+        Family::Hyperloglog => hyperloglog::write(on, id, args),
+        Family::Hash => hash::write(on, id, args),
+        Family::Set => set::write(on, id, args),
+        Family::List => list::write(on, id, args),
+        Family::SortedSet => sorted_set::write(on, id, args),
+        Family::Geo => sorted_set::geo::write(on, id, args),
+        Family::Stream => stream::write(on, id, args),
+        Family::Json => Some(json::write(on, id, args)),
+        Family::Versioned => versioned::write(on, id, args),
+        _ => None,
     }
 }
 
@@ -132,6 +138,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
             Family::SortedSet => sorted_set::read(on, id, args),
             Family::Geo => sorted_set::geo::read(on, id, args),
             Family::Stream => stream::read(on, id, args),
+            Family::Json => Some(json::read(on, id, args)),
             Family::Versioned => versioned::read(on, id, args),
             _ => None,
         }

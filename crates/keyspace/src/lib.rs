@@ -41,7 +41,7 @@ mod testing;
 
 pub use commands::read_set::{
     Access, depends_only_on_its_keys, leaves_keys_known, reads_elements, reads_only_named_keys,
-    remakes_value, written_keys,
+    written_keys,
 };
 pub use context::awaited::{AwaitedKind, BlockedOn};
 pub use context::budget::{Budget, reply_too_large};

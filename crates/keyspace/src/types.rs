@@ -8,6 +8,7 @@ pub(crate) mod editing;
 pub(crate) mod gathered;
 pub(crate) mod hash;
 pub(crate) mod hyperloglog;
+pub(crate) mod json;
 pub(crate) mod list;
 pub(crate) mod packed;
 pub(crate) mod pieces;

@@ -83,6 +83,16 @@ pub(crate) mod form {
     pub(crate) const ARRAY: u8 = 28;
 }
 
+/// The numbers within the value of a module.
+pub(crate) mod module {
+    /// The low ten bits of a module ID are the version of its encoding.
+    pub(crate) const VERSIONS: u64 = 1 << 10;
+    /// The ID of `ReJSON-RL` in version 3.
+    pub(crate) const JSON_TEXT: u64 = 0x45e2_5238_df91_2c03;
+    pub(crate) const END: u64 = 0;
+    pub(crate) const STRING: u64 = 5;
+}
+
 /// The bytes that begin something else than a value.
 pub(crate) mod opcode {
     /// In Redis, what modules have attached to the next key. In Valkey, a slot that is moving in.

@@ -13,6 +13,7 @@
 //! arrived, or for the decompressed form of those bytes, subject to size limits.
 
 mod crc;
+pub mod document;
 mod error;
 mod format;
 pub mod libraries;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quorate_json::Document;
+
 use crate::format::is_disputed;
 
 /// The type of a value.
@@ -14,6 +16,7 @@ pub enum Kind {
     Zset,
     Hash,
     Stream,
+    Json,
 }
 
 impl Kind {
@@ -27,6 +30,7 @@ impl Kind {
             Self::Zset => "zset",
             Self::Hash => "hash",
             Self::Stream => "stream",
+            Self::Json => "ReJSON-RL",
         }
     }
 }
@@ -68,6 +72,8 @@ pub enum Piece {
     Group(Group),
     /// The stream remembers this many requests of `XADD IDMP`. They are not rebuilt.
     Producers(u64),
+    /// A whole JSON document.
+    Json(Document),
 }
 
 /// A field of a hash.
@@ -184,6 +190,7 @@ impl Piece {
             Self::Set(_) => Kind::Set,
             Self::Zset(_) => Kind::Zset,
             Self::Hash(_) => Kind::Hash,
+            Self::Json(_) => Kind::Json,
             Self::Entries(_) | Self::Counters(_) | Self::Group(_) | Self::Producers(_) => {
                 Kind::Stream
             }
@@ -194,7 +201,7 @@ impl Piece {
     #[must_use]
     pub fn elements(&self) -> usize {
         match self {
-            Self::String(_) => 1,
+            Self::String(_) | Self::Json(_) => 1,
             Self::List(elements) | Self::Set(elements) => elements.len(),
             Self::Zset(members) => members.len(),
             Self::Hash(fields) => fields.len(),
@@ -211,6 +218,7 @@ impl Piece {
         let of_consumer = |it: &Consumer| it.name.len() + size_of_val(it.pending.as_slice());
         match self {
             Self::String(value) => value.len(),
+            Self::Json(document) => document.root().as_bytes().len(),
             Self::List(elements) | Self::Set(elements) => of_all(elements),
             Self::Zset(members) => members.iter().map(|(member, _)| member.len() + 8).sum(),
             Self::Hash(fields) => fields.iter().map(|it| it.name.len() + it.value.len()).sum(),

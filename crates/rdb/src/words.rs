@@ -8,6 +8,7 @@
 //! zset         member, the bits of its score u64 ...
 //! hash         field, value ...
 //! hash-times   field, value, deadline in decimal or 0 ...
+//! ReJSON-RL    the document in binary form
 //! stream       last ID | highest deleted ID | entries added u64      first; empty in other pieces
 //!              00 | ID | fields                                      an entry
 //!              01 | last delivered ID | entries read u64 | name      a group
@@ -81,6 +82,7 @@ pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
                 }
                 group.consumers.iter().for_each(|consumer| of_consumer(consumer, put));
             }
+            Piece::Json(document) => put(document.root().as_bytes()),
             Piece::String(_) | Piece::Counters(_) | Piece::Producers(_) => {}
         }
     }
@@ -94,6 +96,13 @@ fn of_consumer(consumer: &Consumer, put: &mut dyn FnMut(&[u8])) {
         let [delivered, count] = [*delivered_ms, *count].map(u64::to_be_bytes);
         put(&[&[PENDING][..], &id.to_bytes(), &delivered, &count].concat());
     }
+}
+
+/// The piece of a document, from its word. `None` if it is malformed.
+#[must_use]
+pub fn document(word: &[u8]) -> Option<Piece> {
+    let root = quorate_json::validate(word, &mut quorate_json::Budget::default()).ok()?;
+    Some(Piece::Json(root.to_document()))
 }
 
 /// The pieces of a whole stream, from its words. `None` if they are malformed.

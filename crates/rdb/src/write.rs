@@ -38,7 +38,7 @@ pub fn dump(pieces: &[Piece]) -> Vec<u8> {
     let mut encoder = Encoder::new(outline, target);
     let mut out = vec![encoder.form()];
     let version = match encoder.form() {
-        form::ZSET => 8,
+        form::ZSET | form::MODULE => 8,
         form::STREAM_2 => 10,
         form::STREAM_3 => 11,
         form::HASH_WITH_DEADLINES => 12,

@@ -1,8 +1,7 @@
 //! Routes each command of a session to a write batch, to the read barrier, or to the session's
 //! queue of held commands.
 
-use quorate_api::acl::{ROLES_FORMAT, gives_a_role};
-use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};
+use quorate_api::command::{Cost, FORMAT_NEWEST, Flags, format_refusal};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -10,7 +9,7 @@ use quorate_api::limits::{
 use quorate_api::{
     Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
-use quorate_keyspace::{Read, reads_only_named_keys, remakes_value};
+use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::entry;
@@ -258,21 +257,10 @@ impl Replica {
         if let Some(refusal) = self.settings.txn_limits.refusal(self.format(), spec.id, args) {
             return Some(Ok(refusal));
         }
-        // Check the command that the log will get, which the arguments may select (`asked_for`).
-        let is_new = |format| spec.asked_for(args).format > format;
-        if self.format() < FORMAT_NEWEST && is_new(self.format()) {
-            return Some(Ok(Reply::err(format!(
-                "'{}' is unavailable until every member of the cluster runs a version that \
-                 supports it: upgrade the other members, and start any that are stopped",
-                if spec.format > self.format() { spec } else { spec.asked_for(args) }
-                    .name
-                    .to_ascii_lowercase()
-            ))));
-        }
-        if self.format() < ROLES_FORMAT && gives_a_role(spec, args) {
-            let text = "roles are unavailable until every member of the cluster runs a version \
-                that supports them: upgrade the other members, and start any that are stopped";
-            return Some(Ok(Reply::err(text)));
+        if self.format() < FORMAT_NEWEST
+            && let Some(refusal) = format_refusal(self.format(), spec, args)
+        {
+            return Some(Ok(refusal));
         }
         if spec.may_wait(args) {
             let keys = spec.key_positions(args).count();
@@ -350,7 +338,7 @@ impl Replica {
 
 /// True for a write that may make a large value from a few bytes of arguments.
 fn makes_values(spec: &Spec) -> bool {
-    remakes_value(spec.id) || spec.flags.has(Flags::COPIES)
+    spec.flags.has(Flags::REWRITES.with(Flags::COPIES))
 }
 
 fn encode(

@@ -49,6 +49,16 @@ impl Counted {
         self.has(Flags::PAIRS)
     }
 
+    /// True if even a string or a null reply of the command has another shape in RESP3.
+    #[inline]
+    pub(crate) fn reshapes_scalars(self) -> bool {
+        use CommandId::{JsonNumincrby, JsonNummultby, JsonNumpowby, JsonType};
+        self.is(JsonType)
+            || self.is(JsonNumincrby)
+            || self.is(JsonNummultby)
+            || self.is(JsonNumpowby)
+    }
+
     /// Converts its reply to the shape of RESP3.
     pub(crate) fn resp3(self, reply: Reply) -> Reply {
         let spec = u16::try_from(self.0).ok().and_then(command::by_id);

@@ -193,6 +193,21 @@ If the owner is paused for longer than the 30-second TTL, another client can acq
 therefore also check a fencing token, such as an increasing number from `INCR`.
 ";
 
+/// The text before the commands on JSON documents.
+const JSON: &str = "\
+These commands operate on [JSON documents](../use/documents.md), and follow RedisJSON 2.8. They differ from RedisJSON in these cases:
+
+- A write that fails at one match changes nothing. A value that matches repeatedly is written once, and inner matches are written before outer matches.
+- Each write of a `JSON.MSET` sees the earlier writes, and each modified key gets one keyspace event.
+- Objects keep the order of their members when a member is deleted.
+- Integer arithmetic is exact from -2^63 to 2^64 - 1, and fails beyond that range.
+- Regular expressions in filters (`=~`), the `FORMAT` option and surplus arguments are refused.
+- A key of another type causes the standard `WRONGTYPE` error. Some other error messages are worded differently.
+- With a legacy path, the `JSON.NUM*` commands return only the last result and fail if no number matches, even in RESP3.
+- `JSON.DEBUG MEMORY` reports the size of Quorate's binary form.
+
+";
+
 /// The text before the commands on versioned keys.
 const VERSIONED: &str = "\
 These commands operate on [versioned keys](guarantees.md#versioned-keys), a key space with etcd's data model that is separate from the Redis databases. The
@@ -238,13 +253,15 @@ pub fn commands_markdown() -> String {
     for spec in command::all() {
         if family != Some(spec.family) {
             family = Some(spec.family);
-            let mut title = family::name(spec.family).replace('-', " ");
+            let mut title = family::name(spec.family).replace('-', " ").replace("json", "JSON");
             if let Some(first) = title.get_mut(..1) {
                 first.make_ascii_uppercase();
             }
             page.push_str(&format!("\n## {title}\n\n"));
             if spec.family == Family::Versioned {
                 page.push_str(VERSIONED);
+            } else if spec.family == Family::Json {
+                page.push_str(JSON);
             }
             page.push_str(
                 "| Command | What it does | Kind | Cost | Since |\n|---|---|---|---|---|\n",

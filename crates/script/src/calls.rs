@@ -110,10 +110,8 @@ impl<'a, H: Host> HostBridge<'a, H> {
             let spec = words.first().filter(|_| resp3).and_then(|name| command::lookup(name));
             let reply = host.call(words)?;
             Ok(match spec {
-                Some(spec) if !matches!(reply, Reply::Error(_) | Reply::Bulk(_)) => {
-                    spec.resp3(reply)
-                }
-                _ => reply,
+                Some(spec) => spec.resp3(reply),
+                None => reply,
             })
         })?;
         let line = match answered {

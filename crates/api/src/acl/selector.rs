@@ -2,8 +2,8 @@
 //! these commands may access.
 
 use crate::command::subcommand::{self, Subcommand};
-use crate::command::{Categories, Flags};
-use crate::{Args, CommandId, Spec, glob};
+use crate::command::{self, Categories, Flags};
+use crate::{Args, CommandId, Kind, Spec, glob};
 
 use super::allowed::{Allowed, Named, named, place};
 use super::denied::Denied;
@@ -235,6 +235,14 @@ impl Selector {
         Ok(())
     }
 
+    /// See [`super::User::rule_newer_than`].
+    pub(super) fn rule_newer_than(&self, format: u64) -> Option<&[u8]> {
+        // Released versions accept rules for their own commands in every cluster format.
+        const UNCHECKED_FORMAT: u64 = 4;
+        let mut names = self.rules.iter().map(|(_, name)| name.as_slice());
+        names.find(|name| format_of(name) > format.max(UNCHECKED_FORMAT))
+    }
+
     /// Records a rule, and drops earlier ones for the same name or its subcommands.
     fn note(&mut self, allow: bool, name: Vec<u8>) {
         self.rules.retain(|(_, known)| match known.strip_prefix(name.as_slice()) {
@@ -243,6 +251,15 @@ impl Selector {
         });
         self.rules.push((allow, name));
     }
+}
+
+/// Returns the cluster format that a rule for this command or category requires.
+fn format_of(name: &[u8]) -> u64 {
+    if matches!(name, b"@json" | b"@search") {
+        return Kind::Json.format();
+    }
+    let container = name.split(|byte| *byte == b'|').next();
+    container.and_then(command::lookup).map_or(1, |spec| spec.format)
 }
 
 /// Allows or forbids the command or the category that a rule names.

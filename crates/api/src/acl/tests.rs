@@ -370,7 +370,7 @@ fn rules_may_name_subcommands_that_only_redis_has() {
 #[test]
 fn no_rule_from_before_the_versioned_keys_allows_them_unless_it_allows_everything() {
     let denied = ["VKV.RANGE k", "VKV.CHANGES k", "VKV.PUT k v", "VKV.LEASE LIST", "VKV.COMPACT 1"];
-    let every_category = command::CATEGORIES.map(|name| format!("+@{name}"))[..21].join(" ");
+    let every_category = command::CATEGORIES.map(|name| format!("+@{name}"))[..23].join(" ");
     for rules in ["~* +@all", "~* &* +@all -@dangerous", &format!("~* &* {every_category}")] {
         expect(rules, &[], &denied.map(|line| (line, Denied::Command)));
         assert!(!user(rules).covers(&user(&format!("{rules} +@versioned"))), "{rules}");

@@ -206,6 +206,12 @@ impl User {
         &self.roles
     }
 
+    /// Returns a command or category in the rules that members of a cluster in this `format` may
+    /// not know. Such a member would drop the rule when it next changes the user.
+    pub(crate) fn rule_newer_than(&self, format: u64) -> Option<&[u8]> {
+        self.selectors().find_map(|selector| selector.rule_newer_than(format))
+    }
+
     /// Returns the rules of each selector, starting with the root selector (the rules outside
     /// parentheses).
     pub fn rules(&self) -> impl Iterator<Item = Rules> {

@@ -6,6 +6,7 @@ use super::{CommandId as Id, Cost, Family, Format, Spec};
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Setbit, "SETBIT", 4, Family::Bitmap, Format(2), Cost::ByValues)
         .grow()
+        .rewrites()
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["RW access update"])
@@ -55,6 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Bitfield, "BITFIELD", -2, Family::Bitmap, Format(2), Cost::ByValues)
         .grow()
+        .rewrites()
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["RW access update variable_flags"])

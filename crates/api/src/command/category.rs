@@ -6,7 +6,7 @@ use super::{Family, Flags, Spec};
 
 /// The ACL category names without the `@`: first the Redis categories in Redis' order, then
 /// Quorate's own.
-pub const CATEGORIES: [&str; 22] = [
+pub const CATEGORIES: [&str; 24] = [
     "keyspace",
     "read",
     "write",
@@ -28,6 +28,8 @@ pub const CATEGORIES: [&str; 22] = [
     "connection",
     "transaction",
     "scripting",
+    "json",
+    "search",
     "versioned",
 ];
 
@@ -121,6 +123,8 @@ mod tests {
             ("SET", "write string slow"),
             ("BLPOP", "write list slow blocking"),
             ("SORT", "write set sortedset list slow dangerous"),
+            ("JSON.SET", "write slow json"),
+            ("JSON.GET", "read slow json"),
             ("EVAL", "slow scripting"),
             ("PUBLISH", "pubsub fast"),
             ("MULTI", "fast transaction"),

@@ -634,9 +634,62 @@ pub enum CommandId {
     SharedCopy = 697,
     /// MODULE.
     Module = 690,
+    /// JSON.SET.
+    JsonSet = 560,
+    /// JSON.MSET.
+    JsonMset = 561,
+    /// JSON.MERGE.
+    JsonMerge = 562,
+    /// JSON.GET.
+    JsonGet = 563,
+    /// JSON.MGET.
+    JsonMget = 564,
+    /// JSON.DEL.
+    JsonDel = 565,
+    /// JSON.FORGET.
+    JsonForget = 566,
+    /// JSON.CLEAR.
+    JsonClear = 567,
+    /// JSON.TOGGLE.
+    JsonToggle = 568,
+    /// JSON.TYPE.
+    JsonType = 569,
+    /// JSON.NUMINCRBY.
+    JsonNumincrby = 570,
+    /// JSON.NUMMULTBY.
+    JsonNummultby = 571,
+    /// JSON.NUMPOWBY.
+    JsonNumpowby = 572,
+    /// JSON.STRAPPEND.
+    JsonStrappend = 573,
+    /// JSON.STRLEN.
+    JsonStrlen = 574,
+    /// JSON.ARRAPPEND.
+    JsonArrappend = 575,
+    /// JSON.ARRINSERT.
+    JsonArrinsert = 576,
+    /// JSON.ARRINDEX.
+    JsonArrindex = 577,
+    /// JSON.ARRLEN.
+    JsonArrlen = 578,
+    /// JSON.ARRPOP.
+    JsonArrpop = 579,
+    /// JSON.ARRTRIM.
+    JsonArrtrim = 580,
+    /// JSON.OBJKEYS.
+    JsonObjkeys = 581,
+    /// JSON.OBJLEN.
+    JsonObjlen = 582,
+    /// JSON.RESP.
+    JsonResp = 583,
+    /// JSON.DEBUG.
+    JsonDebug = 584,
+    /// RESTORE-PIECE with a JSON document.
+    JsonRestore = 585,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets
 /// from 336, lists from 368, streams from 400, scripts from 460, pub/sub from 480, bits,
-/// HyperLogLog and places from 512. Commands of any family that came later are from 600.
+/// HyperLogLog and places from 512, JSON from 560. Commands of any family that came later are from
+/// 600.
 pub(super) const COUNT: usize = 704;

@@ -68,6 +68,17 @@ pub(super) const COMMANDS: &[Spec] = &[
             "As KV.RESTORE, for a large collection: each argument has many elements.",
             "key ttl replace absolute piece [piece ...]",
         ),
+    Spec::data(Id::JsonRestore, "JSON.RESTORE", -6, Family::Internal, Format(5), Cost::ByElements)
+        .grow()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.5.0",
+            "O(N)",
+            "RESTORE-PIECE with a JSON document, which needs a newer format and a work budget.",
+            "key unix-time-milliseconds REPLACE type document",
+        ),
     Spec::data(Id::SlotCount, "SLOT.COUNT", 2, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)

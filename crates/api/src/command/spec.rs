@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::{CommandId, Cost, Format};
 use crate::args::Args;
+use crate::kind::Kind;
 use crate::reply::Reply;
 use crate::versioned::parse;
 
@@ -30,6 +31,8 @@ pub enum Family {
     Geo,
     /// Streams.
     Stream,
+    /// JSON documents.
+    Json,
     /// Commands on keys of any type.
     Generic,
     /// Commands on the etcd-compatible versioned keys, which are separate from the Redis databases.
@@ -134,6 +137,8 @@ impl Flags {
     /// The command may add data, but queue consumers need it to take jobs. A full store therefore
     /// allows the command until the reserved space is exhausted.
     pub const DRAINS: Self = Self(1 << 31);
+    /// The write builds a new version of a stored value, even if it changes only a few bytes.
+    pub const REWRITES: Self = Self(1 << 32);
 
     /// True when any flag of `other` is in `self`.
     pub const fn has(self, other: Self) -> bool {
@@ -353,6 +358,11 @@ impl Spec {
         self.flags(Flags::COPIES)
     }
 
+    /// Marks a write that builds a new version of a stored value.
+    pub(super) const fn rewrites(self) -> Self {
+        self.flags(Flags::REWRITES)
+    }
+
     /// Marks a command that moves values to other keys or databases.
     pub(super) const fn renames(self) -> Self {
         self.flags(Flags::RENAMES)
@@ -510,13 +520,14 @@ impl Spec {
                 };
                 Reply::Map(pairs.into_iter().filter_map(pair).collect())
             }
-            reply => reply,
+            reply => super::json::resp3(self.id, reply),
         }
     }
 
     /// Returns the variant of this command that `args` select. SORT and the GEORADIUS commands
     /// without STORE, and BITFIELD with only GET operations, map to their read-only variants. A SET
-    /// that compares digests has its own variant, because its cost differs.
+    /// that compares digests and a RESTORE-PIECE with a document have their own variants, because
+    /// their costs and formats differ.
     pub fn asked_for(&'static self, args: Args<'_>) -> &'static Self {
         let asked = match self.id {
             CommandId::Sort => CommandId::SortRo,
@@ -524,6 +535,9 @@ impl Spec {
             CommandId::Georadiusbymember => CommandId::GeoradiusbymemberRo,
             CommandId::Bitfield if !changes_bits(args) => CommandId::BitfieldRo,
             CommandId::Set if args.len() > 4 && names_digest(args) => CommandId::SetDigest,
+            CommandId::RestorePiece if args.at(4) == Kind::Json.name().as_bytes() => {
+                CommandId::JsonRestore
+            }
             CommandId::VkvTxn | CommandId::VkvLease | CommandId::VkvImport => {
                 super::versioned::asked_for(self.id, args)
             }

@@ -132,6 +132,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Append, "APPEND", 3, Family::String, Format(1), Cost::ByValues)
         .grow()
+        .rewrites()
         .keeps_keys()
         .fast()
         .keys(1, 1, 1)
@@ -170,6 +171,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Setrange, "SETRANGE", 4, Family::String, Format(1), Cost::ByValues)
         .grow()
+        .rewrites()
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["RW update"])

@@ -10,8 +10,8 @@ use crate::mapping::Mapping;
 
 /// Categories of modules, and of types that Quorate lacks. Any other one that is unknown may have
 /// commands that Quorate has, so a user would gain rights without its `-@`.
-const FOREIGN_CATEGORIES: [&str; 10] =
-    ["array", "bloom", "cms", "cuckoo", "graph", "json", "search", "tdigest", "timeseries", "topk"];
+const FOREIGN_CATEGORIES: [&str; 8] =
+    ["array", "bloom", "cms", "cuckoo", "graph", "tdigest", "timeseries", "topk"];
 
 pub(super) struct Translated {
     /// For ACL SETUSER, with hashes instead of passwords.
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn patterns_and_databases_follow_the_mapping_also_in_a_selector() {
-        let line = "on allkeys &c +select|0 +select|1 alldbs +json.get (%R~k~* -@search +get)";
+        let line = "on allkeys &c +select|0 +select|1 alldbs +bf.add (%R~k~* -@bloom +get)";
         let rules = r"on ~a\[1\]:* &c +select|3 (%R~a\[1\]:k~*  +get)".to_owned();
-        assert_eq!(translated(line), Ok((rules, vec!["+json.get".into(), "-@search".into()])));
+        assert_eq!(translated(line), Ok((rules, vec!["+bf.add".into(), "-@bloom".into()])));
     }
 
     #[test]

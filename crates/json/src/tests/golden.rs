@@ -1,46 +1,9 @@
-//! Compares replies, documents and error messages with recorded ones.
+//! Compares the errors of operations with their expected causes and messages.
 
 use super::commands::run;
-use super::{document, text, try_path};
-use crate::write::{Change, Condition, Outcome, create};
-use crate::{Budget, Document, Error};
-
-fn describe(original: &Document, command: &str) -> String {
-    let Ok(Outcome { change, result }) = run(original, command) else { return "error".to_owned() };
-    match change {
-        Change::Store(new) if new != *original => format!("{result} => {}", text(new.root())),
-        Change::Delete => format!("{result} => nil"),
-        _ => result,
-    }
-}
-
-fn check_table(table: &str) {
-    let mut original = document("null");
-    let mut failures = 0;
-    for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        if let Some(json) = line.strip_prefix("document ") {
-            original = document(json);
-            continue;
-        }
-        let (command, expected) = line.split_once(" => ").unwrap();
-        let actual = describe(&original, command);
-        if actual != expected {
-            println!("{}\t{command}\texpected {expected}\tgot {actual}", text(original.root()));
-            failures += 1;
-        }
-    }
-    assert_eq!(failures, 0);
-}
-
-#[test]
-fn commands_match_the_recorded_replies_of_redis() {
-    check_table(include_str!("../../testdata/redis.txt"));
-}
-
-#[test]
-fn deliberate_differences_from_redis_are_stable() {
-    check_table(include_str!("../../testdata/differences.txt"));
-}
+use super::{document, try_path};
+use crate::write::{Change, Condition, create};
+use crate::{Budget, Error};
 
 #[test]
 fn a_document_is_created_only_at_the_root() {

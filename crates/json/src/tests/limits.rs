@@ -32,7 +32,7 @@ fn a_document_can_grow_to_the_size_limit_but_not_beyond() {
     let length = DOCUMENT_BYTES_MAX - 6;
     let almost = encode(format::LONG_STRING, &[length], &vec![b'x'; length]);
     let append = r#"STRAPPEND | $ | "x""#;
-    let Change::Store(full) = run(&almost, append).unwrap().change else { panic!("no change") };
+    let Change::Store(full) = run(&almost, append).unwrap() else { panic!("no change") };
     assert_eq!(check(&full.0).unwrap().as_bytes().len(), DOCUMENT_BYTES_MAX);
     let too_large = Some(Error::DocumentTooLarge(DOCUMENT_BYTES_MAX));
     assert_eq!(run(&full, append).err(), too_large);
@@ -156,8 +156,8 @@ fn commands_reach_the_work_limit_at_their_golden_counts() {
 #[test]
 fn appending_does_not_visit_existing_elements() {
     let mut budget = Budget::new(1100);
-    let outcome = run_limited(&nulls(32_000), "ARRAPPEND | . | 1", usize::MAX, &mut budget);
-    assert_eq!(outcome.unwrap().result, "32001");
+    let outcome = run_limited(&nulls(32_000), "ARRAPPEND | . | null", usize::MAX, &mut budget);
+    assert_eq!(outcome, Ok(Change::Store(nulls(32_001))));
 }
 
 #[test]

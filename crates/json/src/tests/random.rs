@@ -108,7 +108,7 @@ fn a_write_equals_single_writes_from_the_inside_out_and_has_an_exact_size() {
         for path in paths.iter().rev() {
             let current = expected.as_ref().unwrap_or(&original);
             let outcome = run(current, &format!("{name} | {path}{arguments}")).unwrap();
-            if let Change::Store(new) = outcome.change {
+            if let Change::Store(new) = outcome {
                 expected = Some(new);
             }
         }
@@ -116,7 +116,7 @@ fn a_write_equals_single_writes_from_the_inside_out_and_has_an_exact_size() {
         let command = format!("{name} | {path}{arguments}");
         let attempt = |limit| run_limited(&original, &command, limit, &mut Budget::default());
         let size = expected.0.len();
-        let Change::Store(actual) = attempt(size).unwrap().change else { panic!("{command}") };
+        let Change::Store(actual) = attempt(size).unwrap() else { panic!("{command}") };
         let before = text(original.root());
         assert_eq!(text(actual.root()), text(expected.root()), "{command} on {before}");
         assert_eq!(actual.0.capacity(), size);

@@ -21,7 +21,7 @@ pub fn increment(
     operand: Value<'_>,
     budget: &mut Budget,
 ) -> Result<Outcome<PerMatch<Number>>, Error> {
-    calculate(target, Number::checked_add, operand, budget)
+    calculate(target, &Number::checked_add, operand, budget)
 }
 
 /// `JSON.NUMMULTBY`: multiplies each matching number by `operand` and returns the product.
@@ -30,12 +30,24 @@ pub fn multiply(
     operand: Value<'_>,
     budget: &mut Budget,
 ) -> Result<Outcome<PerMatch<Number>>, Error> {
-    calculate(target, Number::checked_mul, operand, budget)
+    calculate(target, &Number::checked_mul, operand, budget)
+}
+
+/// `JSON.NUMPOWBY`: raises each matching number to the power `operand` and returns the result.
+///
+/// `pow` must round identically on all platforms, which `f64::powf` does not guarantee.
+pub fn power(
+    target: Target<'_>,
+    operand: Value<'_>,
+    pow: fn(f64, f64) -> f64,
+    budget: &mut Budget,
+) -> Result<Outcome<PerMatch<Number>>, Error> {
+    calculate(target, &|base, exponent| base.checked_pow(exponent, pow), operand, budget)
 }
 
 fn calculate(
     target: Target<'_>,
-    operation: fn(Number, Number) -> Option<Number>,
+    operation: &dyn Fn(Number, Number) -> Option<Number>,
     operand: Value<'_>,
     budget: &mut Budget,
 ) -> Result<Outcome<PerMatch<Number>>, Error> {

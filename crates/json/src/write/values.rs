@@ -7,7 +7,7 @@ use crate::encoder::Encoder;
 use crate::error::Error;
 use crate::number::Number;
 use crate::path::Path;
-use crate::value::{Content, Document, Kind, Value};
+use crate::value::{Content, Kind, Value};
 
 /// The condition under which `JSON.SET` writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub fn create(
 fn store(value: Value<'_>, bytes_max: usize, budget: &mut Budget) -> Result<Change, Error> {
     Encoder::measuring(bytes_max).raw(value.as_bytes())?;
     budget.charge_bytes(value.as_bytes().len())?;
-    Ok(Change::Store(Document(value.as_bytes().to_vec())))
+    Ok(Change::Store(value.to_document()))
 }
 
 /// `JSON.SET`: replaces all matches. Without a match, adds the last step of the path as a member

@@ -96,14 +96,8 @@ pub fn reads_elements(command: Id) -> bool {
         F::List => !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx),
         F::Geo | F::Hash | F::Set | F::SortedSet | F::Stream | F::Versioned => true,
         F::String | F::Bitmap | F::Hyperloglog | F::Generic | F::Scripting | F::Internal => false,
-        F::Transaction | F::PubSub | F::Connection | F::Server => false,
+        F::Json | F::Transaction | F::PubSub | F::Connection | F::Server => false,
     }
-}
-
-/// True for a write that builds a new value from the old one and a few bytes.
-#[inline]
-pub fn remakes_value(command: Id) -> bool {
-    matches!(command, Id::Append | Id::Setrange | Id::Setbit | Id::Bitfield)
 }
 
 /// True for a read that needs no record besides those of the keys that it names.

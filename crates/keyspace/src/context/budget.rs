@@ -193,6 +193,11 @@ impl<'a> Budgeted<'a> {
         self.spend(records.saturating_add(records_in(bytes)))
     }
 
+    /// How many more records this read may spend.
+    pub(crate) fn records_left(&self) -> u64 {
+        self.meter.records_left().min(self.left.get() as u64)
+    }
+
     /// Counts the steps of matching a pattern, before they are done.
     pub(crate) fn spend_steps(&self, steps: usize) -> Result<(), EngineError> {
         self.spend((steps / STEPS) as u64)

@@ -52,7 +52,7 @@ pub(crate) fn restore(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome 
     let replaced = if id == Id::KvLoad {
         load(on, (key, old, expire_ms), args)?
     } else {
-        let elements = Elements::of(args, VALUE).ok_or_else(wrong_type)?;
+        let elements = Elements::of(args, VALUE, on.store.format()).ok_or_else(wrong_type)?;
         fill(on, (key, Old::Replaced(old), expire_ms), elements)?
     };
     notify(on, key, replaced, if args.at(3) == FOR_SORT { Id::Sort } else { Id::Restore })
@@ -71,7 +71,9 @@ fn load(
         let spans =
             stream_fields::read(piece, |at| Span { start: place(at.start), end: place(at.end) });
         let words = spans.as_ref().and_then(|spans| Args::new(piece, spans));
-        let elements = words.and_then(|words| Elements::of(words, 0)).ok_or_else(Reply::syntax)?;
+        let elements = words
+            .and_then(|words| Elements::of(words, 0, on.store.format()))
+            .ok_or_else(Reply::syntax)?;
         let old = if first.is_none() { Old::Replaced(old) } else { Old::Kept };
         first.get_or_insert(fill(on, (key, old, expire_ms), elements)?);
     }
@@ -82,7 +84,7 @@ fn load(
 pub(crate) fn restore_piece(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let expire_ms = deadline(on, args.at(2), true)?;
     let is = |word: &str| args.at(3).eq_ignore_ascii_case(word.as_bytes());
-    let elements = Elements::of(args, 4)
+    let elements = Elements::of(args, 4, on.store.format())
         .filter(|it| (is("REPLACE") || is("APPEND")) && (DataType::of(it.kind).are_valid)(*it));
     let elements = elements.ok_or_else(Reply::syntax)?;
     let (key, place) = (args.at(1), on.place(args.at(1)));

@@ -111,7 +111,7 @@ fn in_order(
                 }
             }
         }
-        Kind::String | Kind::Hash | Kind::Stream => Err(wrong_type()),
+        Kind::String | Kind::Hash | Kind::Stream | Kind::Json => Err(wrong_type()),
     }
 }
 

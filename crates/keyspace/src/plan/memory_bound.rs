@@ -13,7 +13,7 @@ use quorate_rdb::Fill;
 use crate::context::number;
 use crate::keyspace::Keyspace;
 use crate::system::eviction;
-use crate::types::stream;
+use crate::types::{json, stream};
 use crate::versioned;
 
 /// The memory for an element that is returned, or removed from a disk, if it is short.
@@ -102,6 +102,9 @@ impl Keyspace {
             _ if spec.family == Family::Versioned => {
                 versioned::read_set::memory_bound(&self.store, spec.id, args)
             }
+            _ if spec.family == Family::Json => {
+                json::memory_bound(spec.id, args, self.document_bytes(db, spec, args, sizes))
+            }
             _ if spec.flags.has(Flags::COPIES) => self.copied(db, spec, args, sizes),
             Cost::ByValues => self.extension(db, spec, args, sizes),
             _ if !spec.flags.has(Flags::RETURNS_VALUES) && self.engine().background().is_none() => {
@@ -169,6 +172,18 @@ impl Keyspace {
         spec.key_positions(args).map(size).fold(added.saturating_mul(2), u64::saturating_add)
     }
 
+    /// The total size of the documents that a write will copy. Documents that are only on disk are
+    /// left to [`Keyspace::load_bound`].
+    fn document_bytes(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        let size = |at| match sizes {
+            Sizes::Unknown => VALUE_BYTES_MAX,
+            Sizes::GrownBy(_) => {
+                self.record_in_memory(db, args.at(at)).map_or(0, |it| it.payload_len())
+            }
+        };
+        spec.key_positions(args).map(|at| size(at) as u64).sum()
+    }
+
     /// How much longer a write makes its string because of an offset in its arguments.
     #[must_use]
     pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
@@ -223,6 +238,7 @@ mod tests {
             ("XREADGROUP GROUP g c COUNT 10 STREAMS x >", elements(10), elements(10)),
             ("XREADGROUP GROUP COUNT 1 STREAMS x >", elements(1000), UNKNOWN),
             ("LTRIM l 0 9", 0, 0),
+            ("JSON.ARRPOP new $[0,0]", UNKNOWN, UNKNOWN),
             ("LRANGE l 0 9", 0, REPLIES_BYTES_MAX),
             ("LRANGE l 0 -1", REPLIES_BYTES_MAX, REPLIES_BYTES_MAX),
         ] {

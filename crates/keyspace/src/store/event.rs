@@ -39,6 +39,10 @@ impl Event {
         Self(Class::SortedSet, name)
     }
 
+    pub(crate) const fn json(name: &'static str) -> Self {
+        Self(Class::Module, name)
+    }
+
     pub(crate) const fn stream(name: &'static str) -> Self {
         Self(Class::Stream, name)
     }

@@ -167,6 +167,11 @@ impl Meter {
         self.exceeded.get().map_or(Ok(()), |limit| Err(limit.into()))
     }
 
+    /// How many more records the present command may spend.
+    pub(crate) fn records_left(&self) -> u64 {
+        self.records_max.get().saturating_sub(self.records.get())
+    }
+
     /// Counts work that is about to be done, unless that exceeds the limit.
     #[inline]
     pub(crate) fn spend(&self, records: u64) -> Result<(), EngineError> {

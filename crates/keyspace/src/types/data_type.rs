@@ -7,7 +7,7 @@ use quorate_rdb::{self as rdb, GroupPart, Piece};
 
 use super::pieces::Cursor;
 use super::restoring::{Elements, Target};
-use super::{hash, list, set, sorted_set, stream, string};
+use super::{hash, json, list, set, sorted_set, stream, string};
 use crate::context::applying::Applying;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
@@ -56,6 +56,7 @@ impl DataType {
             Kind::Zset => &sorted_set::TYPE,
             Kind::Hash => &hash::TYPE,
             Kind::Stream => &stream::TYPE,
+            Kind::Json => &json::TYPE,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Defines the input that RESTORE and imports pass to a data type: the destination key and the
 //! arguments that encode the elements.
 
-use quorate_api::{Args, Kind, Reply};
+use quorate_api::{Args, CommandId, Kind, Reply, command};
 
 use super::editing::Editing;
 use crate::context::applying::Applying;
@@ -38,11 +38,15 @@ pub(crate) struct Elements<'a> {
 
 impl<'a> Elements<'a> {
     /// Parses the type name in argument `at`; `None` for an unknown type, and for a string, which
-    /// is restored by SET.
-    pub(crate) fn of(args: Args<'a>, at: usize) -> Option<Self> {
+    /// is restored by SET. A type that is newer than the cluster `format` counts as unknown, so
+    /// that older members produce the same reply.
+    pub(crate) fn of(args: Args<'a>, at: usize, format: u64) -> Option<Self> {
         let has_times = args.at(at) == HASH_TIMES;
         let is_named = |kind: &Kind| *kind != Kind::String && kind.name().as_bytes() == args.at(at);
         let kind = if has_times { Kind::Hash } else { Kind::ALL.into_iter().find(is_named)? };
+        if kind.format() > format.max(command::spec(CommandId::KvRestore).format) {
+            return None;
+        }
         Some(Self { kind, has_times, args, first: at + 1 })
     }
 }

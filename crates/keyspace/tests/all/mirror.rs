@@ -158,6 +158,24 @@ fn versioned_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     }
 }
 
+/// As [`arguments`], for a command on JSON documents.
+fn json_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
+    let key = dice.collection("j");
+    let path = dice.word(&["$", "$", ".a", "$.*", "$..*"]);
+    let text = [b"\"", &*dice.value(), b"\""].concat();
+    let document = [br#"{"a":[1,2.5,[]],"t":true,"s":"#, &*text, b"}"].concat();
+    match name {
+        "JSON.SET" | "JSON.MERGE" => vec![key, dice.word(&["$", "$", ".b"]), document],
+        "JSON.MSET" => vec![dice.key(), b"$".to_vec(), document, key, path, dice.number()],
+        "JSON.MGET" => vec![key, dice.key(), path],
+        "JSON.DEBUG" => vec![b"MEMORY".to_vec(), key, path],
+        "JSON.STRAPPEND" | "JSON.ARRAPPEND" | "JSON.ARRINDEX" => vec![key, path, text],
+        "JSON.ARRINSERT" | "JSON.ARRTRIM" => vec![key, path, dice.text(2), dice.text(9)],
+        _ if name.starts_with("JSON.NUM") => vec![key, path, dice.text(4)],
+        _ => vec![key, path],
+    }
+}
+
 /// Arguments for `spec` behind its name, mostly right ones.
 fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
@@ -535,6 +553,7 @@ fn call(spec: &Spec, now_ms: u64, dice: &mut Dice) -> OwnedArgs {
     let mut words = vec![spec.name.as_bytes().to_vec()];
     words.extend(match spec.family {
         command::Family::Versioned => versioned_arguments(spec.name, dice),
+        command::Family::Json => json_arguments(spec.name, dice),
         _ => arguments(spec, now_ms, dice),
     });
     OwnedArgs::new(words)

@@ -32,6 +32,11 @@ impl Node {
         Arc::clone(self.driver.borrow().replica.keyspace().caches())
     }
 
+    /// Returns the cluster format as of this member's last applied entry.
+    pub fn format(&self) -> u64 {
+        self.driver.borrow().replica.format()
+    }
+
     /// Returns the conditions reported by members that prevent the cluster's first split. Call this
     /// on the leader, which receives reports from all members.
     pub fn obstacles_to_shards(&self) -> Obstacles {

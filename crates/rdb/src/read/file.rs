@@ -193,7 +193,7 @@ impl<R: BufRead> Reader<R> {
             }
             opcode::LIBRARY => return Ok(Found::Item(Item::Library(input.text()?))),
             opcode::MODULE_DATA => {
-                return Ok(Found::Item(Item::ModuleData(foreign::module(input)?)));
+                return Ok(Found::Item(Item::ModuleData(foreign::module(input.number()?, input)?)));
             }
             // The file has only some of that slot's keys, and nothing tells which they are.
             opcode::KEY_META if matches!(self.version, Version::Valkey(_)) => {

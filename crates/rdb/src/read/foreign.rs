@@ -5,6 +5,7 @@ use std::io::BufRead;
 
 use super::input::Input;
 use crate::error::Cause;
+use crate::format::module;
 
 /// Passes over an array: `elements | 0, or 1 and the next index | { index | tag | value } ...`.
 pub(super) fn array(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
@@ -23,10 +24,9 @@ pub(super) fn array(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     Ok(())
 }
 
-/// Passes over a module's ID and data, and returns the name that the ID spells.
-pub(super) fn module(input: &mut Input<impl BufRead>) -> Result<String, Cause> {
+/// Passes over a module's data, and returns the name that its `id` spells.
+pub(super) fn module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause> {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let id = input.number()?;
     module_values(input)?;
     // Nine letters of six bits, then ten bits of a version.
     let letter = |nth: u32| LETTERS.get(((id >> (58 - 6 * nth)) % 64) as usize).copied();
@@ -45,11 +45,11 @@ pub(super) fn key_metadata(input: &mut Input<impl BufRead>) -> Result<(), Cause>
 fn module_values(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
     loop {
         match input.number()? {
-            0 => return Ok(()),
+            module::END => return Ok(()),
             1 | 2 => input.skip_numbers(1)?,
             3 => input.skip(4)?,
             4 => input.skip(8)?,
-            5 => input.skip_string()?,
+            module::STRING => input.skip_string()?,
             _ => return Err(Cause::Damaged("a module's data has an unknown encoding")),
         }
     }

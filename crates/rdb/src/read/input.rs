@@ -187,6 +187,11 @@ impl<R: BufRead> Input<R> {
         self.string("a string", VALUE_BYTES_MAX)
     }
 
+    /// The text of a JSON document, which can be longer than its binary form.
+    pub(super) fn json_text(&mut self) -> Result<Vec<u8>, Cause> {
+        self.string("a JSON document", quorate_json::limits::TEXT_BYTES_MAX)
+    }
+
     /// The bytes of a listpack, a ziplist or a set of integers.
     pub(super) fn pack(&mut self) -> Result<Vec<u8>, Cause> {
         self.string("a listpack", PACK_BYTES_MAX)

@@ -7,14 +7,16 @@ use super::collection::{self, Collection};
 use super::foreign;
 use super::input::Input;
 use super::stream::Stream;
+use crate::document;
 use crate::error::{Cause, Error};
-use crate::format::{Version, form};
+use crate::format::{Version, form, module};
 use crate::piece::{Kind, Piece};
 
 /// What is left of a value.
 #[derive(Debug)]
 pub(super) enum Value {
     String,
+    Json,
     Collection(Collection),
     Stream(Box<Stream>),
     End,
@@ -50,7 +52,10 @@ impl Value {
             form::STREAM | form::STREAM_2 | form::STREAM_3 | form::STREAM_4 | form::STREAM_5 => {
                 return Ok(Some((Kind::Stream, Self::Stream(Stream::begin(form, input)?.into()))));
             }
-            form::MODULE => format!("a value of the module type {}", foreign::module(input)?),
+            form::MODULE => match input.number()? {
+                module::JSON_TEXT => return Ok(Some((Kind::Json, Self::Json))),
+                id => skip_module(id, input)?,
+            },
             form::ARRAY => foreign::array(input).map(|()| "an array".to_owned())?,
             form::HASH_ZIPMAP => {
                 input.skip_string()?;
@@ -79,11 +84,12 @@ impl Value {
     fn step(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
         let piece = match self {
             Self::String => input.text().map(|text| Some(Piece::String(text))),
+            Self::Json => read_document(input),
             Self::Collection(collection) => collection.next_piece(input),
             Self::Stream(stream) => stream.next_piece(input),
             Self::End => Ok(None),
         };
-        if matches!(piece, Ok(None | Some(Piece::String(_))) | Err(_)) {
+        if matches!(piece, Ok(None | Some(Piece::String(_) | Piece::Json(_))) | Err(_)) {
             *self = Self::End;
         }
         piece
@@ -102,4 +108,29 @@ impl Value {
         let cause = input.flaw.take().expect("only a value with a flaw is passed over");
         Error { is_passable: true, ..Error::at(offset, cause) }
     }
+}
+
+/// Skips the value of a module, and returns its description for an error message.
+fn skip_module(id: u64, input: &mut Input<impl BufRead>) -> Result<String, Cause> {
+    let name = foreign::module(id, input)?;
+    Ok(match document::unknown_encoding(id) {
+        Some(version) => format!(
+            "a JSON document in version {version} of the {name} encoding; copy it from a running \
+             server with `quorate import --scan`"
+        ),
+        None => format!("a value of the module type {name}"),
+    })
+}
+
+/// Returns `None` and notes a flaw if the text is not a document that Quorate can store.
+fn read_document(input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+    let damaged = Cause::Damaged("a JSON document does not consist of one string");
+    if input.number()? != module::STRING {
+        return Err(damaged);
+    }
+    let text = input.json_text()?;
+    if input.number()? != module::END {
+        return Err(damaged);
+    }
+    Ok(document::parse(&text).map_err(|cause| input.spoil(cause)).ok())
 }

@@ -264,3 +264,24 @@ fn libraries_come_back_and_a_value_is_none() {
     assert!(libraries::read(&libraries::dump([b""; 0])).unwrap().is_empty());
     assert!(matches!(libraries::read(OF_REDIS[1].1).unwrap_err().cause, Cause::UnknownType(0)));
 }
+
+/// What Redis 8.8 with RedisJSON 2.8.3 answers to DUMP.
+const DOCUMENT: &[u8] = b"\x07\x81E\xe2R8\xdf\x91,\x03\x05@E{\"a\":[1,2.5,true],\"s\":\"x\",\
+    \"o\":{\"p\":1},\"b\":true,\"n\":3,\"z\":null,\"e\":[]}\x00\x0e\x00\xcc\x80\xc64\xa2\x90e\xff";
+
+#[test]
+fn a_document_is_dumped_with_the_bytes_of_redis_json() {
+    let content = &DOCUMENT[..DOCUMENT.len() - 10];
+    assert_eq!(dump(&read(DOCUMENT).unwrap()), framed(content.to_vec(), 8));
+}
+
+#[test]
+fn a_document_in_another_encoding_or_with_invalid_text_is_refused_by_name() {
+    for (at, byte, message) in [(9, 4, "version 4 of the ReJSON-RL"), (13, b'?', "invalid JSON")] {
+        let mut content = DOCUMENT[..DOCUMENT.len() - 10].to_vec();
+        content[at] = byte;
+        let error = read_content(&content).unwrap_err();
+        assert!(error.is_passable() && error.to_string().contains(message), "{error}");
+        assert_eq!(crate::document::has_unknown_encoding(&content), at == 9);
+    }
+}

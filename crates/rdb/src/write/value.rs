@@ -4,7 +4,8 @@
 use super::listpack::Listpack;
 use super::stream::{self, GroupPart, put_id};
 use super::{Target, put_number, put_string};
-use crate::format::{UNKNOWN, form};
+use crate::document;
+use crate::format::{UNKNOWN, form, module};
 use crate::piece::{Entry, Field, Group, Id, Kind, Piece};
 
 /// Redis keeps the deadline of a field in 48 bits, and refuses a file with a later one.
@@ -114,12 +115,14 @@ impl Encoder {
             (Kind::Hash, _) => form::HASH_WITH_DEADLINES,
             (Kind::Stream, Target::Any | Target::Redis7) => form::STREAM_2,
             (Kind::Stream, _) => form::STREAM_3,
+            (Kind::Json, _) => form::MODULE,
         }
     }
 
     pub(super) fn begin(&self, out: &mut Vec<u8>) {
         match self.form() {
             form::STRING => {}
+            form::MODULE => put_number(out, module::JSON_TEXT),
             form::STREAM_2 | form::STREAM_3 => put_number(out, self.outline.nodes),
             form::HASH_WITH_DEADLINES => {
                 out.extend(self.outline.earliest_ms.unwrap_or_default().to_le_bytes());
@@ -157,6 +160,11 @@ impl Encoder {
                 }
                 self.end(out);
                 self.group = Some(piece.clone());
+            }
+            Piece::Json(json) => {
+                put_number(out, module::STRING);
+                put_string(out, &document::text(json));
+                put_number(out, module::END);
             }
             Piece::Producers(_) => {}
         }

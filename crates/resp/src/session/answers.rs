@@ -222,13 +222,15 @@ impl Session {
 
     /// Sends the answer to a data command in the shape of the connection's protocol.
     pub(crate) fn send_shaped(&mut self, of: Counted, answer: Answer, due: Due) {
-        let is_resp3 = self.replies.protocol == Protocol::Resp3;
         match answer {
+            answer if self.replies.protocol != Protocol::Resp3 => self.send(Some(of), answer, due),
             // Its lists are made while it is sent.
-            Ok(Reply::Map(pairs)) if is_resp3 && pairs.len() >= LONG_PAIRS && of.has_pairs() => {
+            Ok(Reply::Map(pairs)) if pairs.len() >= LONG_PAIRS && of.has_pairs() => {
                 self.send_as(Shape::Lists, Some(of), Ok(Reply::Map(pairs)), due);
             }
-            Ok(reply @ (Reply::Map(_) | Reply::Array(_))) if is_resp3 => {
+            Ok(reply)
+                if matches!(reply, Reply::Map(_) | Reply::Array(_)) || of.reshapes_scalars() =>
+            {
                 self.send(Some(of), Ok(of.resp3(reply)), due);
             }
             answer => self.send(Some(of), answer, due),

@@ -48,6 +48,7 @@ fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<Piece>> {
     let mut words = words.iter().map(|word| bulk(word).unwrap_or_default());
     match Kind::from_name(kind)? {
         Kind::Stream => words::stream(&mut words),
+        Kind::Json => words::document(words.next()?).map(|piece| vec![piece]),
         // Released members answer these in shapes of their own.
         Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash => None,
     }

@@ -2,7 +2,7 @@
 //! The write contains decoded elements, so the Raft log does not depend on any dump format.
 
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command, stream_fields};
+use quorate_api::{Args, CommandId, ErrorCode, Kind, OwnedArgs, Reply, command, stream_fields};
 use quorate_rdb::{Cause, Dump, Piece, words};
 
 use super::{Finish, Translation};
@@ -136,8 +136,16 @@ fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
 fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
     let mut dump =
         Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
+    let is_document = dump.kind() == quorate_rdb::Kind::Json;
     let next = || dump.next_piece().map_err(|error| refusal(&error.cause)).transpose();
     let mut rest = std::iter::from_fn(next);
+    if is_document {
+        if format() < Kind::Json.format() {
+            return Err(command::needs_upgrade(Kind::Json.name()));
+        }
+        // Unlike KV.RESTORE, KV.LOAD has a work budget, which validating a large document needs.
+        return packed(rest).map(Value::Packed);
+    }
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
     let mut format = Some(format);
     while let Some(piece) = rest.next().transpose()? {

@@ -74,7 +74,8 @@ pub(super) fn reduce_command(
         _ => return args.into(),
     };
     let kept = indexes.flat_map(|index| index..index + args_per_key);
-    OwnedArgs::new([0].into_iter().chain(kept).map(|index| args.at(index)))
+    let path = (spec.id == Id::JsonMget).then(|| args.len() - 1);
+    OwnedArgs::new([0].into_iter().chain(kept).chain(path).map(|index| args.at(index)))
 }
 
 /// The position at which each command of a transaction starts.

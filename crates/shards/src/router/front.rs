@@ -35,13 +35,15 @@ struct View {
     layout: Option<Arc<Layout>>,
     members: Vec<(ShardId, Local)>,
     caches: Arc<PrefixSet>,
+    format: u64,
 }
 
 impl View {
     fn of(host: &Host) -> Self {
         let shards = host.machine.members().into_iter().map(|member| member.shard());
         let members = shards.map(|shard| (shard, host.local(shard))).collect();
-        Self { layout: host.layout(), members, caches: host.machine.root().caches() }
+        let root = host.machine.root();
+        Self { layout: host.layout(), members, caches: root.caches(), format: root.format() }
     }
 
     fn has_same_routes(&self, other: &Self) -> bool {
@@ -179,6 +181,10 @@ impl RootServices for MainThread {
 
     fn caches(&self) -> Arc<PrefixSet> {
         Arc::clone(&self.view.borrow().caches)
+    }
+
+    fn format(&self) -> u64 {
+        self.view.borrow().format
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

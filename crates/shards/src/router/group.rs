@@ -28,6 +28,7 @@ pub(super) trait RootServices {
     fn request_timeout(&self) -> Duration;
     fn consistency(&self) -> Consistency;
     fn caches(&self) -> Arc<PrefixSet>;
+    fn format(&self) -> u64;
     fn free(&self, garbage: Box<dyn Send>);
 }
 
@@ -91,6 +92,10 @@ impl RootServices for Node {
 
     fn caches(&self) -> Arc<PrefixSet> {
         Self::caches(self)
+    }
+
+    fn format(&self) -> u64 {
+        Self::format(self)
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

@@ -78,7 +78,9 @@ impl ScatterGather {
         }
         let merge = match work {
             Work::Transaction(transaction) => Merge::Transaction(CommandStarts::of(transaction)),
-            Work::Command(command) if command.spec.id == Id::Mget => Merge::Values,
+            Work::Command(command) if matches!(command.spec.id, Id::Mget | Id::JsonMget) => {
+                Merge::Values
+            }
             Work::Command(command) if command.spec.id == Id::Mset => Merge::First,
             Work::Command(_) => Merge::Sum,
         };

@@ -1,6 +1,7 @@
 //! A submission is one command or transaction from a client. The router divides a submission into
 //! parts, each of which is one request to one Raft group.
 
+use quorate_api::command::format_refusal;
 use quorate_api::scope::{FullScope, Need, Scope, changes_shared, is_divided, several_slots};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
@@ -49,6 +50,11 @@ impl Parts {
         let namespaces = layout.map.namespaces();
         let scope = match work {
             _ if !layout.has_shards() => return Ok(Self::One(unsharded_part(work, layout))),
+            _ if work.any_call(|call| call.spec.format > OLDEST_FORMAT)
+                && let Some(refusal) = too_new(work, routes) =>
+            {
+                return Err(refusal);
+            }
             Work::Transaction(transaction) => match namespaces.scope_of_transaction(transaction) {
                 Ok(scope) => check_one_shard(scope, layout)?,
                 Err(_)
@@ -85,6 +91,23 @@ impl Parts {
             return ScatterGather::by_keys(&routes.layout, work).map(Self::Many);
         }
         Err(namespaces.several_scopes(call.db, call.spec, call.args))
+    }
+}
+
+/// Every node of a cluster with shards knows the commands of this cluster format.
+const OLDEST_FORMAT: u64 = 4;
+
+/// Refuses commands that an older node could not decode. That node would close the connection, on
+/// which the requests of other clients are also in flight.
+#[inline(never)]
+fn too_new(work: &Work, routes: &Routes) -> Option<Reply> {
+    let format = routes.root.format();
+    let refusal = |call: Call<'_>| format_refusal(format, call.spec, call.args);
+    match work {
+        Work::Command(command) => refusal(command.as_call()),
+        Work::Transaction(transaction) => {
+            transaction.calls.iter().find_map(|call| refusal(call.as_call()))
+        }
     }
 }
 

@@ -70,6 +70,13 @@ const CALLS: &str = "
     XTRIM $x MAXLEN 1 ACKED; XREADGROUP GROUP g c COUNT 1 CLAIM 0 STREAMS $x >
     XINFO STREAM $x FULL COUNT 0; XGROUP DELCONSUMER $x g c
 
+    JSON.SET $j ALL 1; JSON.MSET $j ALL 1; JSON.MERGE $j ALL 1; JSON.GET $j ALL; JSON.MGET $j ALL
+    JSON.TOGGLE $j ALL; JSON.TYPE $j ALL; JSON.NUMINCRBY $j ALL 1; JSON.NUMMULTBY $j ALL 1
+    JSON.NUMPOWBY $j ALL 1; JSON.STRAPPEND $j ALL 1; JSON.STRLEN $j ALL; JSON.ARRAPPEND $j ALL 1
+    JSON.ARRINSERT $j ALL 0 1; JSON.ARRINDEX $j ALL 1; JSON.ARRLEN $j ALL; JSON.ARRPOP $j ALL
+    JSON.ARRTRIM $j ALL 0 1; JSON.OBJKEYS $j ALL; JSON.OBJLEN $j ALL; JSON.RESP $j ALL
+    JSON.DEBUG MEMORY $j ALL; JSON.CLEAR $j ALL; JSON.DEL $j ALL; JSON.FORGET $j ALL
+
     DEL $l; UNLINK $l; EXISTS $l; TYPE $l; TOUCH $l; EXPIRE $b 9999; PEXPIRE $b 9999999
     EXPIREAT $b 9999999999; PEXPIREAT $b 9999999999999; TTL $b; PTTL $b; EXPIRETIME $b
     PEXPIRETIME $b; PERSIST $b; RENAME $b to; RENAMENX $b $b; COPY $l to REPLACE; MOVE $b 9; KEYS *
@@ -129,6 +136,8 @@ fn words(line: &str) -> Words {
     let expand = |word: &str| match word {
         "LOOP" => LOOP.to_owned(),
         "LIBRARY" => library(),
+        // A JSON path that matches each element twice.
+        "ALL" => "$[0:,0:]".to_owned(),
         _ => word.to_owned(),
     };
     line.split(' ').map(expand).collect()
@@ -172,6 +181,11 @@ impl Data {
         let key = format!("{kind}{size}");
         if kind == 'v' {
             return self.restore_versioned(&key, size);
+        }
+        if kind == 'j' {
+            let set = words(&format!("JSON.SET {key} $ [{}]", vec!["1"; size].join(",")));
+            assert_eq!(self.send(&[set]), [ok()]);
+            return;
         }
         let (length, add, element): (_, _, fn(usize) -> String) = match kind {
             'l' => ("LLEN", "RPUSH", |n| format!(" {n}")),

@@ -9,7 +9,7 @@ use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
 use crate::costs::counting::{Cost, Counting};
 
 /// The newest cluster format: older ones must write as they always did.
-const FORMAT: u8 = 4;
+const FORMAT: u8 = 5;
 
 pub(crate) struct Data {
     keyspace: Keyspace,
@@ -56,6 +56,7 @@ impl Data {
         let spot = |nth| format!("10.{:03} 10.{:03} {nth:05}", nth % 100, nth / 100);
         let mut lines = vec![
             format!("SETRANGE s {} x", 64 * size),
+            format!(r#"JSON.SET j $ {{"a":[1],"n":1,"t":true,"s":"{}"}}"#, names.replace(' ', "-")),
             format!("PFADD p {names}"),
             format!("RPUSH l {names}"),
             format!("SADD a {names}"),

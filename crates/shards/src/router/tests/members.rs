@@ -268,6 +268,9 @@ impl RootServices for Member {
     fn caches(&self) -> Arc<PrefixSet> {
         Arc::clone(&self.0.caches.borrow())
     }
+    fn format(&self) -> u64 {
+        4
+    }
     fn free(&self, _: Box<dyn Send>) {}
 }
 

@@ -24,7 +24,7 @@ fn known_as(id: Id) -> Option<&'static str> {
     Some(match id {
         Id::KvDelete | Id::VkvDel | Id::Unlink | Id::Getdel | Id::Delex | Id::Delifeq => "DEL",
         Id::KvPut | Id::VkvPut => "SET",
-        Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::RestorePiece => "RESTORE",
+        Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::RestorePiece | Id::JsonRestore => "RESTORE",
         _ => return None,
     })
 }

@@ -1,0 +1,43 @@
+//! Provides the document operations that generic commands such as DUMP and RESTORE require.
+
+use quorate_api::{Kind, Reply};
+use quorate_json::Value;
+use quorate_rdb::{self as rdb, Piece};
+
+use super::work;
+use crate::context::applying::Applying;
+use crate::context::stop::Stop;
+use crate::layout::record::Head;
+use crate::types::data_type::DataType;
+use crate::types::restoring::{Elements, Old, Target};
+
+pub(crate) const TYPE: DataType = DataType {
+    read: None,
+    encoding: |_| "raw",
+    records_beside: |_, _, _| Ok(Vec::new()),
+    content: |on, record| {
+        Ok(Reply::Array(vec![Reply::Simple(Kind::Json.name().into()), record.reply(on.copies)]))
+    },
+    rdb: rdb::Kind::Json,
+    rdb_elements: |_, _| Ok(Some(1)),
+    next_piece: |cursor, _, record| {
+        cursor.is_over = true;
+        Ok(Some(Piece::Json(Value::from_trusted(record.payload()).to_document())))
+    },
+    next_group_part: |_, _, _| Ok(None),
+    are_valid: |elements| elements.args.len() == elements.first + 1,
+    restore,
+};
+
+fn restore(
+    on: &mut Applying<'_>,
+    Target { place, old, expire_ms }: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
+    // A document has only one piece, so nothing can be appended.
+    let Old::Replaced(old) = old else { return Err(Reply::syntax().into()) };
+    let bytes = elements.args.at(elements.first);
+    work::in_write(on, |_, budget| Ok(quorate_json::validate(bytes, budget)?))?;
+    let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };
+    Ok(on.store.write_whole(&place, old.as_ref(), head, bytes)?)
+}

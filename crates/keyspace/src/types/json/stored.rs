@@ -1,0 +1,43 @@
+//! Reads and writes the record of a document.
+
+use quorate_api::Kind;
+use quorate_engine::EngineError;
+use quorate_json::Value;
+use quorate_json::write::Change;
+
+use crate::context::applying::Applying;
+use crate::context::stop::{Stop, wrong_type};
+use crate::layout::record::{Brief, Head, Record};
+use crate::store::Elements;
+use crate::store::event::Event;
+
+/// Returns the document in `record` in constant time, or the WRONGTYPE error for another type.
+pub(crate) fn root<'a>(record: &'a Record<'_>) -> Result<Value<'a>, Stop> {
+    if record.kind() != Kind::Json {
+        return Err(wrong_type());
+    }
+    // Invariant: only parsed or validated bytes are stored.
+    Ok(Value::from_trusted(record.payload()))
+}
+
+/// Applies `change` to `key`, whose record is `old`, and emits `event`. The key keeps its TTL.
+pub(super) fn save(
+    on: &mut Applying<'_>,
+    key: &[u8],
+    old: Option<&Brief>,
+    change: Change,
+    event: &'static str,
+) -> Result<(), EngineError> {
+    let place = on.place(key);
+    match (change, old) {
+        (Change::None, _) | (Change::Delete, None) => return Ok(()),
+        (Change::Delete, Some(old)) => on.store.remove(&place, old, Elements::Drop, on.revision)?,
+        (Change::Store(document), _) => {
+            let expire_ms = old.and_then(Brief::expire_ms);
+            let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };
+            on.store.write_whole(&place, old, head, document.root().as_bytes())?;
+        }
+    }
+    on.notify(&place, Event::json(event));
+    Ok(())
+}

@@ -1,0 +1,61 @@
+//! Charges the work on documents to the keyspace's meter, so that a long command is interrupted and
+//! repeated on a worker thread (`docs/decisions/0031`).
+
+use quorate_api::Reply;
+use quorate_engine::{Deferral, EngineError};
+use quorate_json::{Budget, Error};
+
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Stop;
+
+/// This many units of a [`Budget`] count as one record. The ratio never affects a reply.
+const UNITS_PER_RECORD: u64 = 16;
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::BudgetExceeded => Self::Engine(Deferral::OverBudget.into()),
+            error => Reply::err(error.to_string()).into(),
+        }
+    }
+}
+
+/// Runs `work` with the remaining budget of a read.
+pub(crate) fn in_read<T>(
+    on: &Reading<'_>,
+    work: impl FnOnce(&mut Budget) -> Result<T, Stop>,
+) -> Result<T, Stop> {
+    let mut budget = budget_for(on.budgeted.records_left());
+    let result = work(&mut budget);
+    charge(&budget, on.budgeted.records_left(), &|records| on.budgeted.spend_bytes(records, 0))?;
+    result
+}
+
+/// Runs `work` with the remaining budget of a write.
+pub(crate) fn in_write<T>(
+    on: &mut Applying<'_>,
+    work: impl FnOnce(&mut Applying<'_>, &mut Budget) -> Result<T, Stop>,
+) -> Result<T, Stop> {
+    let mut budget = budget_for(on.store.meter().records_left());
+    let result = work(on, &mut budget);
+    let meter = on.store.meter();
+    charge(&budget, meter.records_left(), &|records| meter.spend(records))?;
+    result
+}
+
+fn budget_for(records: u64) -> Budget {
+    Budget::new(records.saturating_mul(UNITS_PER_RECORD))
+}
+
+/// Invariant: this fails if `budget` was exceeded, so the meter knows about every interruption.
+fn charge(
+    budget: &Budget,
+    records_left: u64,
+    spend: &dyn Fn(u64) -> Result<(), EngineError>,
+) -> Result<(), EngineError> {
+    let records = budget.spent().div_ceil(UNITS_PER_RECORD);
+    // The meter does not count a refused amount, so the completed work is charged separately.
+    spend(records.min(records_left))?;
+    if records > records_left { spend(1) } else { Ok(()) }
+}

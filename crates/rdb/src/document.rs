@@ -1,0 +1,44 @@
+//! Converts JSON documents to and from the module values of RedisJSON and Valkey JSON.
+//!
+//! ```text
+//! module ID and encoding version | 5 | the JSON text as a string | 0
+//! ```
+
+pub use quorate_json::may_match_many;
+use quorate_json::{Budget, Document, PrintOptions};
+
+use crate::error::Cause;
+use crate::format::{LENGTH_64_BITS, form, module};
+use crate::piece::Piece;
+
+/// Parses JSON text into the only piece of a document.
+///
+/// # Errors
+/// The text is not JSON, or exceeds a limit.
+pub fn parse(text: &[u8]) -> Result<Piece, Cause> {
+    let parsed = quorate_json::parse(text, usize::MAX, &mut Budget::default());
+    parsed.map(Piece::Json).map_err(|error| Cause::Unsupported(format!("this document: {error}")))
+}
+
+/// Returns the compact JSON text of a document, as `JSON.GET` does.
+///
+/// # Panics
+/// Never: the limits on text and work are high enough for every document.
+#[must_use]
+pub fn text(document: &Document) -> Vec<u8> {
+    quorate_json::print(document.root(), PrintOptions::default(), &mut Budget::default())
+        .expect("every document can be printed")
+}
+
+/// Returns true if a DUMP payload contains a document in an encoding other than JSON text.
+#[must_use]
+pub fn has_unknown_encoding(payload: &[u8]) -> bool {
+    let id = payload.strip_prefix(&[form::MODULE, LENGTH_64_BITS]).and_then(<[u8]>::first_chunk);
+    id.is_some_and(|id| unknown_encoding(u64::from_be_bytes(*id)).is_some())
+}
+
+/// Returns the encoding version if the module ID belongs to a document that can't be read.
+pub(crate) fn unknown_encoding(id: u64) -> Option<u64> {
+    let is_document = id / module::VERSIONS == module::JSON_TEXT / module::VERSIONS;
+    (is_document && id != module::JSON_TEXT).then_some(id % module::VERSIONS)
+}
