@@ -4,11 +4,13 @@
 use quorate_api::backup::Export;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{Keyspace, Moment};
+use quorate_keyspace::{CLUSTER_FORMAT, Keyspace, Moment};
 use quorate_rdb::{Dump, Error, Piece, Reader, Rebuild, Target, dump};
 
 /// A few bytes may unpack to a value that takes seconds.
 const BYTES_MAX: usize = 1 << 20;
+/// The first cluster format that has all data types.
+const FORMAT: u8 = 5;
 
 /// All pieces of a value; `None` if it is too large.
 pub fn pieces(
@@ -35,6 +37,7 @@ pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
 fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
     let index = keyspace.applied() + 1;
     keyspace.begin(Moment { index, timestamp_ms: 1_700_000_000_000, seed: index });
+    keyspace.system_put(CLUSTER_FORMAT, vec![FORMAT].into()).expect("written");
     let spec = command::lookup(args.as_args().at(0)).expect("a command");
     assert_eq!(keyspace.apply(0, spec, args.as_args()).expect("applied"), Reply::Ok, "{args:?}");
     keyspace.finish().expect("finished");
