@@ -116,6 +116,25 @@ test("a stream gets and loses entries, and shows its groups", async (t) => {
   );
 });
 
+test("a document is created and edited, and keeps its TTL and its large integers", async (t) => {
+  const page = await open(t, `${follower.url}#/keys`, { failures: /status of 412/ });
+  await create(page, "ReJSON-RL", { value: '{"id":12345678901234567890}' });
+  await sees(card(page, "Value"), '"id": 12345678901234567890');
+  await click(page, "Edit");
+  const shown = await page.getByRole("dialog").locator('[name="value"]').inputValue();
+  await submit(page, "Save", { value: "{" });
+  await sees(page.getByRole("dialog"), "invalid JSON");
+  await confirm(page, "Save", { value: shown.replace("id", "user") });
+  await sees(card(page, "Value"), '"user"');
+  assert.equal(await leader.run(["JSON.GET", "k"]), '{"user":12345678901234567890}');
+  assert.ok((await leader.run(["TTL", "k"])) > 0);
+
+  await click(page, "Edit");
+  await leader.run(["JSON.SET", "k", "$.user", "1"]);
+  await submit(page, "Save", { value: "{}" });
+  await sees(page.getByRole("dialog"), "another client has modified this key");
+});
+
 test("a string is edited, renamed, given a TTL and deleted", async (t) => {
   await leader.run(["SET", "taken", "theirs"]);
   const page = await open(t, `${follower.url}#/keys`, { failures: /status of 412/ });

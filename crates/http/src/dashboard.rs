@@ -59,6 +59,7 @@ const FILES: &[(&str, &str)] = files![
     "keys.js",
     "keys/browser.js",
     "keys/changes.js",
+    "keys/document.js",
     "keys/edit.js",
     "keys/folder.js",
     "keys/groups.js",

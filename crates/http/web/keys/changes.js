@@ -7,7 +7,7 @@ import { counted, parseDuration } from "../format.js";
 import { Failure, typed } from "../parts.js";
 import { Component, html } from "../view.js";
 import { apply, isConflict } from "./edit.js";
-import { COLLECTIONS, valueField } from "./types.js";
+import { COLLECTIONS, DOCUMENT, typeLabel, valueField } from "./types.js";
 
 /** @import {KeyFacts, KeyPage} from "../api.js" */
 /** @import {Bytes} from "../bytes.js" */
@@ -26,7 +26,7 @@ class NewKey extends Component {
       <label class="field">
         <span>Type</span>
         <select name="type" aria-label="Type" onChange=${(/** @type {Event} */ it) => this.setState({ type: typed(it) })}>
-          ${["string", ...Object.keys(COLLECTIONS)].map((it) => html`<option>${it}</option>`)}
+          ${["string", ...Object.keys(COLLECTIONS), DOCUMENT].map((it) => html`<option value=${it}>${typeLabel(it)}</option>`)}
         </select>
       </label>
       <div class="fields" key=${type}>${COLLECTIONS[type]?.fields() ?? valueField()}</div>
@@ -41,9 +41,10 @@ class NewKey extends Component {
 export function askNewKey(db, done) {
   const submit = async (/** @type {FormData} */ form) => {
     const [key, ttl] = [bytesIn(form, "key"), textIn(form, "ttl")];
-    const collection = COLLECTIONS[textIn(form, "type")];
-    const commands = collection?.add(key, form, true).commands ?? [
-      ["SET", key, bytesIn(form, "value")],
+    const type = textIn(form, "type");
+    const set = type === DOCUMENT ? ["JSON.SET", key, "$"] : ["SET", key];
+    const commands = COLLECTIONS[type]?.add(key, form, true).commands ?? [
+      [...set, bytesIn(form, "value")],
     ];
     if (ttl) commands.push(["PEXPIRE", key, parseDuration(ttl)]);
     await apply(db, { key, revision: null }, { commands, seen: "key" }).catch((error) => {

@@ -10,10 +10,11 @@ import { go, link } from "../place.js";
 import { Poll } from "../poll.js";
 import { Component, html } from "../view.js";
 import { askDelete, askRename, askTtl } from "./changes.js";
+import { DocumentValue, readDocument } from "./document.js";
 import { apply, factsOf } from "./edit.js";
 import { groupsOf, groupTable } from "./groups.js";
 import { readString, StringValue } from "./string.js";
-import { COLLECTIONS, TypeBadge } from "./types.js";
+import { COLLECTIONS, DOCUMENT, TypeBadge } from "./types.js";
 
 /** @import {KeyFacts} from "../api.js" */
 /** @import {Bytes} from "../bytes.js" */
@@ -23,6 +24,7 @@ import { COLLECTIONS, TypeBadge } from "./types.js";
  * @typedef {object} Loaded
  * @property {KeyFacts | null} facts
  * @property {import("./string.js").Found} [value]
+ * @property {string | null} [text] The text of a JSON document.
  * @property {Page} [page]
  * @property {import("./groups.js").Group[]} [groups]
  */
@@ -47,6 +49,7 @@ export class Key extends Component {
     const { db, name } = this.props;
     const facts = await factsOf(db, name);
     if (!facts) return { facts };
+    if (facts.type === DOCUMENT) return { facts, text: await readDocument(db, facts) };
     const collection = COLLECTIONS[facts.type ?? ""];
     if (!collection) return { facts, value: await readString(db, facts) };
     const page = await collection.read(db, name, this.state.cursors.at(-1) ?? null);
@@ -153,12 +156,13 @@ export class Key extends Component {
   show = (polled) => {
     const { db, name } = this.props;
     const { refresh } = polled;
-    const content = (/** @type {Loaded} */ { facts, value, page, groups }) =>
+    const content = (/** @type {Loaded} */ { facts, value, text, page, groups }) =>
       !facts
         ? html`<${Empty}>This key does not exist.<//>`
         : html`
           ${this.tools(facts, refresh)}
           ${value && html`<${StringValue} db=${db} facts=${facts} value=${value} refresh=${refresh} />`}
+          ${text !== undefined && html`<${DocumentValue} db=${db} facts=${facts} text=${text} refresh=${refresh} />`}
           ${groups && groups.length > 0 && html`<div class="groups">${groupTable(groups)}</div>`}
           ${page && this.elements(facts, page, refresh)}`;
     return html`

@@ -25,7 +25,7 @@ export const EDITABLE_MAX = 512 * 1024;
 const SHOWN_OF_LARGE = 16 * 1024;
 
 /** @param {Bytes | null} reply */
-function existing(reply) {
+export function existing(reply) {
   if (reply === null) throw new Error("The key has just been deleted.");
   return reply;
 }

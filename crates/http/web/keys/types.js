@@ -43,12 +43,18 @@ const PAGE = 50;
 const FIELDS_MAX = 20;
 const GONE = "The key no longer exists.";
 
+/** The type of a JSON document, as TYPE reports it. */
+export const DOCUMENT = "ReJSON-RL";
+
+/** @param {string} type */
+export const typeLabel = (type) => (type === DOCUMENT ? "json" : type);
+
 /** @type {Record<string, string>} */
 const TONES = { hash: "accent", list: "good", set: "warn", zset: "violet", stream: "teal" };
 
 /** @param {{type: string | null}} props */
 export const TypeBadge = ({ type }) =>
-  type && html`<span class="badge ${TONES[type] ?? ""}">${type}</span>`;
+  type && html`<span class="badge ${TONES[type] ?? ""}">${typeLabel(type)}</span>`;
 
 /**
  * @template T
