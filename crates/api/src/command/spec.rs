@@ -528,7 +528,12 @@ impl Spec {
     /// without STORE, and BITFIELD with only GET operations, map to their read-only variants. A SET
     /// that compares digests and a RESTORE-PIECE with a document have their own variants, because
     /// their costs and formats differ.
+    #[inline]
     pub fn asked_for(&'static self, args: Args<'_>) -> &'static Self {
+        if self.flags.has(Flags::WRITE) { self.variant_of_write(args) } else { self }
+    }
+
+    fn variant_of_write(&'static self, args: Args<'_>) -> &'static Self {
         let asked = match self.id {
             CommandId::Sort => CommandId::SortRo,
             CommandId::Georadius => CommandId::GeoradiusRo,
