@@ -9,7 +9,7 @@ use std::net::TcpStream;
 
 use crate::cluster::{Cluster, ENGINES};
 
-const SCRIPTS: [(&str, &str); 21] = [
+const SCRIPTS: [(&str, &str); 22] = [
     ("strings", include_str!("scripts/strings.resp")),
     ("comparisons", include_str!("scripts/comparisons.resp")),
     ("bits", include_str!("scripts/bits.resp")),
@@ -29,6 +29,7 @@ const SCRIPTS: [(&str, &str); 21] = [
     ("sorts", include_str!("scripts/sorts.resp")),
     ("streams", include_str!("scripts/streams.resp")),
     ("documents", include_str!("scripts/documents.resp")),
+    ("search", include_str!("scripts/search.resp")),
     ("references", include_str!("scripts/references.resp")),
     ("blocking", include_str!("scripts/blocking.resp")),
 ];

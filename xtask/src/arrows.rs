@@ -31,7 +31,7 @@ const CRATES: &[Row] = &[
     row("search", "quorate-search", &[]),
     row("script", "quorate-script", &["api"]),
     row("rdb", "quorate-rdb", &["api", "json"]),
-    row("keyspace", "quorate-keyspace", &["engine", "api", "json", "rdb"]),
+    row("keyspace", "quorate-keyspace", &["engine", "api", "json", "search", "rdb"]),
     row("consensus", "quorate-consensus", &["env"]),
     row("replica", "quorate-replica", &["env", "engine", "api", "script", "keyspace", "consensus"]),
     row("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),

@@ -20,6 +20,7 @@ mod list;
 pub mod missing;
 mod pubsub;
 mod script;
+mod search;
 mod server;
 mod set;
 mod sorted_set;
@@ -45,7 +46,7 @@ struct Format(u64);
 pub const FORMAT_NEWEST: u64 = 5;
 
 /// The families in the order of the documentation.
-const FAMILIES: [&[Spec]; 18] = [
+const FAMILIES: [&[Spec]; 19] = [
     string::COMMANDS,
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,
@@ -56,6 +57,7 @@ const FAMILIES: [&[Spec]; 18] = [
     geo::COMMANDS,
     stream::COMMANDS,
     json::COMMANDS,
+    search::COMMANDS,
     generic::COMMANDS,
     versioned::COMMANDS,
     script::COMMANDS,

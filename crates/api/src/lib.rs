@@ -40,6 +40,7 @@ pub mod policy;
 pub mod prefix;
 pub mod reply;
 pub mod scope;
+pub mod search;
 pub mod shards;
 pub mod size;
 pub mod slot;

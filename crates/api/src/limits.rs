@@ -159,6 +159,16 @@ pub const JSON_MSET_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// The maximum number of nested arrays and objects that JSON.RESP returns. The list of matches and
 /// the innermost values take the remaining levels of [`NESTING_MAX`].
 pub const JSON_RESP_DEPTH_MAX: usize = 30;
+/// The maximum number of search indexes in one Raft group. A write checks each index.
+pub const INDEXES_MAX: usize = 128;
+/// The maximum number of search indexes that cover one key. A write copies its key for each index.
+pub const INDEXES_PER_KEY_MAX: usize = 8;
+/// The maximum total size of the arguments of FT.CREATE.
+pub const INDEX_DEFINITION_BYTES_MAX: usize = 32 * 1024;
+/// The maximum number of keys that FT.DROPINDEX with DD examines. One log entry deletes the keys.
+pub const DROPPED_KEYS_MAX: usize = 1_000_000;
+/// The maximum work of one FT.SEARCH, in records.
+pub const SEARCH_RECORDS_MAX: u64 = 32 * 1024 * 1024;
 /// The maximum nesting depth of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 

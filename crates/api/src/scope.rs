@@ -87,6 +87,8 @@ enum Rule {
     KeysAndDatabase,
     /// By its keys, and by the patterns from which it makes more.
     KeysAndPatterns,
+    /// By the key prefixes of the index that it creates.
+    IndexPrefixes,
     /// It works on a whole database.
     Database,
     TwoDatabases,
@@ -113,6 +115,8 @@ fn rule(spec: &Spec) -> Option<Rule> {
         Id::AlarmSet | Id::BackupRecord | Id::CacheList => Rule::Root,
         Id::ImportStatus | Id::ImportStep => Rule::Root,
         Id::ImportEnd => Rule::AllShards,
+        Id::FtCreate => Rule::IndexPrefixes,
+        Id::FtDropindex | Id::FtInfo | Id::FtList | Id::FtSearch => Rule::AllShards,
         Id::StageBegin | Id::StagePut | Id::StagePublish | Id::StageDrop => OF_MEMBERS,
         Id::ScriptKeep | Id::ScriptUsed | Id::FunctionPut | Id::AttemptRefused => OF_MEMBERS,
         Id::MemoryLimit | Id::Evict => OF_MEMBERS,
@@ -140,7 +144,7 @@ pub fn changes_shared(id: Id) -> bool {
 /// Returns true if the command accesses keys in the Redis databases. Intended only for commands
 /// that [`Need::of`] rejects.
 pub fn reaches_keys(spec: &Spec) -> bool {
-    spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish)
+    spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish | Id::FtCreate)
 }
 
 /// Returns true if the router splits the command into parts when its keys hash to several slots.

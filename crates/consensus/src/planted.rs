@@ -199,6 +199,8 @@ bugs! {
     EvictIgnoresCacheList,
     /// Recovery leaves the keys of a prefix in both the parent and the child of a split.
     RecoveryKeepsPrefixTwice,
+    /// RENAME does not update the search indexes.
+    RenameBypassesIndexes,
 }
 
 thread_local! {

@@ -190,7 +190,14 @@ impl Sink for Survey {
     }
 
     fn module(&mut self, name: String) {
-        let note = format!("the settings of the module {name} are not copied");
+        let note = match name.as_str() {
+            "scdtype00" | "ft_index0" => {
+                "search indexes are not copied: list them with FT._LIST on \
+                the source, and create them with FT.CREATE"
+                    .to_owned()
+            }
+            _ => format!("the settings of the module {name} are not copied"),
+        };
         if !self.notes.contains(&note) && self.notes.len() < LISTED_MAX {
             self.notes.push(note);
         }

@@ -13,10 +13,29 @@ use super::mapping::{Mapping, Selection};
 pub(crate) const LISTS_OF_KEYS: [&str; 6] =
     ["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"];
 
+/// The commands with which a source replicates the definitions of its search indexes.
+const INDEX_COMMANDS: [&str; 6] = [
+    "FT.CREATE",
+    "FT._CREATEIFNX",
+    "FT.ALTER",
+    "FT._ALTERIFNX",
+    "FT.DROPINDEX",
+    "FT._DROPINDEXIFX",
+];
+
 /// What becomes of `args`, which were executed in the source's `db`.
 pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
     if let Some(meaning) = of_databases(db, args, selection)? {
         return Ok(meaning);
+    }
+    if INDEX_COMMANDS.iter().any(|name| is(args.at(0), name)) {
+        return match is(args.at(2), "DD") {
+            true => Err(unfollowable(
+                args,
+                "search indexes are not copied, so the deleted keys are unknown",
+            )),
+            false => Ok(Meaning::Nothing),
+        };
     }
     let mapping = &selection.mapping;
     if mapping.is_whole() && !selection.has_patterns() {
@@ -216,6 +235,8 @@ mod tests {
             (0, "MSET a b tmp c d tmp", "MSET p:a b p:d tmp"),
             (0, "MSETEX 3 tmp 1 a 2 tmp2 3 PXAT 9", "MSETEX 1 p:a 2 PXAT 9"),
             (0, "UNLINK tmp a", "UNLINK p:a"),
+            (0, "FT._CREATEIFNX i SCHEMA f TAG", "Nothing"),
+            (0, "FT.DROPINDEX i DD", "the deleted keys are unknown"),
             (0, "RENAME a tmp", "DEL p:a"),
             (0, "RENAME tmp a", "only some of its keys"),
             (0, "XGROUP CREATE s g 0", "XGROUP CREATE p:s g 0"),

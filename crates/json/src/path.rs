@@ -93,7 +93,7 @@ impl Path {
     }
 
     /// Returns whether every step is a single name or index.
-    pub(crate) fn is_static(&self) -> bool {
+    pub fn is_static(&self) -> bool {
         self.steps.iter().all(|step| {
             !step.is_recursive
                 && matches!(step.selectors.as_slice(), [Selector::Name(_) | Selector::Index(_)])

@@ -14,7 +14,7 @@ use crate::system::{
     backups, caches, eviction, functions, import, scripts, shared, staging, tables, users,
 };
 use crate::types::{bitmap, hash, hyperloglog, json, list, set, sorted_set, stream, string};
-use crate::versioned;
+use crate::{search, versioned};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -91,6 +91,7 @@ fn write_in_family(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outc
         Family::Geo => sorted_set::geo::write(on, id, args),
         Family::Stream => stream::write(on, id, args),
         Family::Json => Some(json::write(on, id, args)),
+        Family::Search => search::write(on, id, args),
         Family::Versioned => versioned::write(on, id, args),
         _ => None,
     }
@@ -139,6 +140,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
             Family::Geo => sorted_set::geo::read(on, id, args),
             Family::Stream => stream::read(on, id, args),
             Family::Json => Some(json::read(on, id, args)),
+            Family::Search => search::read(on, id, args),
             Family::Versioned => versioned::read(on, id, args),
             _ => None,
         }

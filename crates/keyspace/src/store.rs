@@ -13,6 +13,7 @@ pub(crate) mod long_hash;
 pub(crate) mod meter;
 pub(crate) mod once;
 mod savepoint;
+mod search_indexes;
 pub(crate) mod shares;
 mod system_records;
 pub(crate) mod tombstones;
@@ -30,6 +31,7 @@ use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::record::{Brief, Head, Record};
+use crate::layout::search_index::INDEXED_DB;
 use crate::layout::slot;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, State};
@@ -140,6 +142,7 @@ impl Store {
             savepoint: None,
             engine: Metered::new(engine),
         };
+        store.observe_indexes();
         store.set_key_events(key_events);
         store.look_for_garbage()?;
         Ok(store)
@@ -147,7 +150,7 @@ impl Store {
 
     /// A store with this state on top of `engine`, for a trial or a read-only copy.
     pub(crate) fn over(&self, engine: Box<dyn Engine>) -> Self {
-        Self {
+        let mut store = Self {
             digest: self.digest,
             state: self.state,
             system: self.system.clone(),
@@ -166,7 +169,9 @@ impl Store {
             elements: Vec::new(),
             savepoint: None,
             engine: Metered::new(engine),
-        }
+        };
+        store.observe_indexes();
+        store
     }
 
     /// Swaps in `engine`, and returns the previous one.
@@ -382,6 +387,16 @@ impl Store {
         self.elements = bytes;
     }
 
+    /// Reports a change of the key at `place` to the listeners and the search indexes.
+    #[inline]
+    fn report_change(&mut self, place: &Place<'_>, change: KeyChange) -> Result<(), EngineError> {
+        if !self.changes.is_observed() {
+            return Ok(());
+        }
+        self.changes.key(place.db, place.key, change);
+        self.queue_for_indexing(place)
+    }
+
     /// Updates indexes, counts and listeners before `new` replaces `old` at `place`. Elements that
     /// only `old` has are left to housekeeping.
     fn make_space(
@@ -390,7 +405,7 @@ impl Store {
         old: Option<&Brief>,
         new: &Brief,
     ) -> Result<(), EngineError> {
-        self.changes.key(place.db, place.key, KeyChange::Written);
+        self.report_change(place, KeyChange::Written)?;
         if old.is_none() {
             self.notify(place.db, place.key, Event::NEW);
             self.system.eviction.note_new(place.physical, place.key);
@@ -418,7 +433,7 @@ impl Store {
         elements: Elements,
         tombstone: u64,
     ) -> Result<(), EngineError> {
-        self.changes.key(place.db, place.key, KeyChange::Removed);
+        self.report_change(place, KeyChange::Removed)?;
         self.take_away(place, old, elements, Some(tombstone))
     }
 
@@ -455,7 +470,7 @@ impl Store {
         revision: u64,
     ) -> Result<(), EngineError> {
         self.expired += 1;
-        self.changes.key(place.db, place.key, KeyChange::Expired);
+        self.report_change(place, KeyChange::Expired)?;
         self.notify(place.db, place.key, Event::EXPIRED);
         self.take_away(place, old, Elements::Drop, Some(revision))
     }
@@ -549,6 +564,7 @@ impl Store {
     /// flush is meant for all shards, so they must not come back with their slots.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
         self.changes.any_key(Change::Flush { revision, db });
+        self.drop_indexes(&|_| db == INDEXED_DB)?;
         self.discard(db, revision)
     }
 

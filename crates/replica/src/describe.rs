@@ -103,7 +103,7 @@ fn parts(bytes: &[u8]) -> String {
                 write!(out, "; once {} {sequence}", parts.client(*client).escape_ascii())
             }
             Part::Origin { node, .. } => write!(out, "; from node {node}"),
-            Part::Housekeep { .. } => write!(out, "; housekeeping"),
+            Part::Housekeep(_) => write!(out, "; housekeeping"),
         };
         debug_assert!(written.is_ok());
     }

@@ -1,7 +1,7 @@
 //! Routes each command of a session to a write batch, to the read barrier, or to the session's
 //! queue of held commands.
 
-use quorate_api::command::{Cost, FORMAT_NEWEST, Flags, format_refusal};
+use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -29,6 +29,10 @@ const PLACED_ARGS_MAX: usize = 32;
 /// The largest answer that is placed between writes which rebuild its value. Each such answer keeps
 /// its own copy, and a full pipeline of them must fit into memory.
 const REMADE_BYTES_MAX: usize = UNREAD_BYTES_MAX / PIPELINE_COMMANDS_MAX;
+
+/// A search in a log entry would run on every replica, and would delay all later writes.
+const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported in a transaction \
+    that writes or watches keys; send them outside the transaction";
 
 impl Replica {
     /// Takes one command in.
@@ -93,6 +97,10 @@ impl Replica {
         };
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
+        }
+        let searches = |call: &OwnedCall| call.spec.family == Family::Search && call.spec.is_read();
+        if !reads && calls.iter().any(searches) {
+            return pipeline.refuse(Ok(Reply::err(SEARCH_IN_LOG)));
         }
         self.judge_slots_of(pipeline, transaction);
         if kind.is_write() {

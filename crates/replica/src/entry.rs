@@ -31,6 +31,7 @@ use quorate_api::limits::{
 use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
+use quorate_keyspace::Indexing;
 use quorate_keyspace::keyspace::EXPECTED_MAX;
 
 use quorate_keyspace::{Upcoming, reply_codec};
@@ -58,6 +59,7 @@ const TRIED: u8 = 6;
 const ATTEMPT: u8 = 7;
 const ACL_VERSION: u8 = 8;
 const SCOPE: u8 = 9;
+const HOUSEKEEP_INDEXES: u8 = 10;
 
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -169,11 +171,24 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
     put_varint(out, parts as u64);
 }
 
+/// The limits of one housekeeping step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CleanupBatch {
+    pub(crate) expire_max: usize,
+    pub(crate) clear_max: usize,
+    /// The work on search indexes. Any work requires cluster format 5.
+    pub(crate) indexing: Indexing,
+}
+
 /// Appends a housekeeping step.
-pub(crate) fn put_housekeep(out: &mut Vec<u8>, expire_max: usize, clear_max: usize) {
-    out.push(HOUSEKEEP);
-    put_varint(out, expire_max as u64);
-    put_varint(out, clear_max as u64);
+pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupBatch) {
+    out.push(if limits.indexing.records_max > 0 { HOUSEKEEP_INDEXES } else { HOUSEKEEP });
+    put_varint(out, limits.expire_max as u64);
+    put_varint(out, limits.clear_max as u64);
+    if limits.indexing.records_max > 0 {
+        put_varint(out, limits.indexing.records_max as u64);
+        put_varint(out, limits.indexing.is_full.into());
+    }
 }
 
 /// An entry's header with space for the timestamp, which [`seal`] sets.
@@ -227,7 +242,7 @@ pub(crate) enum Part {
     Transaction { watches: Vec<Watch>, commands: Vec<Command> },
     Once { client: Span, sequence: u64, fingerprint: u64 },
     Origin { node: NodeId, forward: u64, parts: u64 },
-    Housekeep { expire_max: usize, clear_max: usize },
+    Housekeep(CleanupBatch),
     Tried { reply: Span, commands: Vec<Command> },
     Attempt { ticket: u64, command: Command },
 }
@@ -261,7 +276,7 @@ impl Part {
         match self {
             Self::Command(command) | Self::Attempt { command, .. } => std::slice::from_ref(command),
             Self::Transaction { commands, .. } | Self::Tried { commands, .. } => commands,
-            Self::Once { .. } | Self::Origin { .. } | Self::Housekeep { .. } => &[],
+            Self::Once { .. } | Self::Origin { .. } | Self::Housekeep(_) => &[],
         }
     }
 
@@ -477,10 +492,17 @@ impl<'a> Parts<'a> {
                 forward: self.varint()?,
                 parts: self.varint()?,
             },
-            HOUSEKEEP => Part::Housekeep {
+            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(CleanupBatch {
                 expire_max: self.count(usize::MAX)?,
                 clear_max: self.count(usize::MAX)?,
-            },
+                indexing: match tag {
+                    HOUSEKEEP => Indexing::default(),
+                    _ => Indexing {
+                        records_max: self.count(usize::MAX)?,
+                        is_full: self.count(1)? == 1,
+                    },
+                },
+            }),
             TRIED => {
                 Part::Tried { reply: self.span()?, commands: self.commands(ENTRY_COMMANDS_MAX)? }
             }
@@ -581,7 +603,7 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError>
             Part::Command(_) | Part::Transaction { .. } => answers += 1,
             Part::Once { .. } => {}
             Part::Origin { .. }
-            | Part::Housekeep { .. }
+            | Part::Housekeep(_)
             | Part::Tried { .. }
             | Part::Attempt { .. } => {
                 return Err(parts.wrong("this kind of entry part must not be forwarded"));

@@ -32,6 +32,7 @@ use crate::tickets::queue::Attempts;
 use crate::tickets::waiting::Waiting;
 use crate::write::batch::Writes;
 use crate::write::batch::{Batch, Lost, Proposed, Taken};
+use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
 
 impl Replica {
@@ -301,8 +302,9 @@ impl Replica {
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
         if cleanup.go_with(bytes.len()) || cleans {
-            let round = cleanup.begin(next, since, on.keyspace().records_put());
-            entry::put_housekeep(&mut bytes, round.expire_max, round.clear_max);
+            let mut round = cleanup.begin(next, since, on.keyspace().records_put());
+            round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
+            entry::put_housekeep(&mut bytes, round);
         }
         writes.recycle(parts);
         let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();

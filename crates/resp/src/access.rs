@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof};
-use quorate_api::{Args, Spec, TopicKind};
+use quorate_api::{Args, OwnedArgs, Spec, TopicKind, search};
 use quorate_env::clock::Sleep;
 
 use crate::session::Session;
@@ -129,6 +129,17 @@ impl Access {
             Who::Known(known) => known.acl_version,
             Who::Unlocked => AclVersion::TRUSTED,
             Who::Stranger | Who::Implied => AclVersion::IMPLIED,
+        }
+    }
+
+    /// Returns the arguments of a search command, restricted to the keys that the user may access.
+    pub(crate) fn restrict_search(&self, spec: &'static Spec, args: Args<'_>) -> OwnedArgs {
+        match &self.who {
+            Who::Stranger => search::restrict(args, &[]),
+            Who::Known(known) if !known.user.is_unrestricted() => {
+                search::restrict(args, &known.user.searchable_prefixes(spec, args))
+            }
+            Who::Known(_) | Who::Implied | Who::Unlocked => args.into(),
         }
     }
 

@@ -16,10 +16,12 @@ pub(crate) mod help;
 mod info;
 mod latency;
 mod memory;
+mod modules;
 mod monitor;
 pub(crate) mod pause;
 pub(crate) mod pubsub;
 pub(crate) mod role;
+mod search;
 pub(crate) mod select;
 pub(crate) mod sentinel;
 mod slowlog;
@@ -74,7 +76,7 @@ impl Session {
             Id::Hotkeys => self.hotkeys(args).unwrap_or_else(|error| error),
             Id::Latency => self.latency(args),
             Id::Memory => self.memory(args),
-            Id::Module if is(args.at(1), "LIST") => Reply::Array(Vec::new()),
+            Id::Module if is(args.at(1), "LIST") => modules::list(),
             Id::Module => help::help("MODULE"),
             Id::Replconf => self.replconf(args),
             Id::Sentinel => self.sentinel(args),

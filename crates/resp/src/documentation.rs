@@ -208,6 +208,21 @@ These commands operate on [JSON documents](../use/documents.md), and follow Redi
 
 ";
 
+/// The text before the search commands.
+const SEARCH: &str = "\
+These commands [search hashes and JSON documents](../use/documents.md#search-documents), and follow RediSearch 2.10. They differ from RediSearch in these cases:
+
+- There are no scores. Without `SORTBY`, results are in key order. Vector searches are exact, even on an `HNSW` field.
+- Scoring, highlighting, fuzzy and wildcard matching, geo fields, and vector types other than `FLOAT32` and `FLOAT64` are refused by name.
+- Most queries whose meaning depends on the dialect require `DIALECT 2`. A query on an unknown field is an error. Escapes in a phrase are removed.
+- `TIMEOUT` limits the [work of a search](limits.md) rather than its duration. A timeout causes an error, never a partial result.
+- Numbers are returned with all their digits, and hash fields are returned as stored.
+- Indexes are visible only in database 0. `SWAPDB` with database 0 is refused while an index exists.
+- Scripts cannot call these commands. A transaction cannot contain `FT.CREATE`, and cannot read an index if it also writes or watches keys.
+- `FT.INFO` reports only the definition, `num_docs`, `hash_indexing_failures`, `indexing` and a lower bound for `percent_indexed`.
+
+";
+
 /// The text before the commands on versioned keys.
 const VERSIONED: &str = "\
 These commands operate on [versioned keys](guarantees.md#versioned-keys), a key space with etcd's data model that is separate from the Redis databases. The
@@ -262,6 +277,8 @@ pub fn commands_markdown() -> String {
                 page.push_str(VERSIONED);
             } else if spec.family == Family::Json {
                 page.push_str(JSON);
+            } else if spec.family == Family::Search {
+                page.push_str(SEARCH);
             }
             page.push_str(
                 "| Command | What it does | Kind | Cost | Since |\n|---|---|---|---|---|\n",

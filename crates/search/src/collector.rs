@@ -60,7 +60,10 @@ impl<'a> Collector<'a> {
         document: &dyn Document,
         work: &mut Work,
     ) -> Result<bool, Error> {
-        let Some(found) = matching::evaluate(self.search, document, work)? else {
+        // Once KNN has enough neighbors, a more distant document affects neither rows nor total.
+        let worst = self.heap.peek().filter(|_| self.heap.len() == self.capacity);
+        let distance_max = worst.and_then(|entry| entry.row.distance).unwrap_or(f64::INFINITY);
+        let Some(found) = matching::evaluate(self.search, document, distance_max, work)? else {
             return Ok(false);
         };
         let distance = found.distance.map(encode_number);

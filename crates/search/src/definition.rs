@@ -108,6 +108,11 @@ impl Definition {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
+    /// Returns the stop words, if STOPWORDS has changed the default list.
+    pub fn custom_stop_words(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        (self.stop_words != StopWords::english()).then(|| self.stop_words.iter())
+    }
+
     /// Returns the fields in schema order.
     pub fn fields(&self) -> &[Field] {
         &self.fields

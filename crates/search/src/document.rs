@@ -90,7 +90,7 @@ pub(crate) fn vector<'a>(
 
 /// Returns whether every value fits the type of its field. Redis omits any other document from the
 /// index, so that not even `*` finds it.
-pub(crate) fn is_indexable(
+pub fn is_indexable(
     definition: &Definition,
     document: &dyn Document,
     work: &mut Work,

@@ -44,7 +44,8 @@ impl Error {
         Self { kind: ErrorKind::Unsupported, message }
     }
 
-    pub(crate) fn budget() -> Self {
+    /// Creates the error for an exhausted work budget.
+    pub fn budget() -> Self {
         let message = "the search exceeded its work budget; simplify the query".to_owned();
         Self { kind: ErrorKind::Budget, message }
     }

@@ -26,7 +26,7 @@ mod work;
 
 pub use collector::{Collector, Results, Row};
 pub use definition::{Definition, Field, FieldKind, Sortable, Storage};
-pub use document::{Document, Value, Values};
+pub use document::{Document, Value, Values, is_indexable};
 pub use error::{Error, ErrorKind};
 pub use postings::{Plan, Term, Terms, terms};
 pub use search::{Content, ReturnField, Search};

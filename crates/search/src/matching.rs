@@ -19,25 +19,27 @@ pub(crate) struct Match {
     pub(crate) distance: Option<f64>,
 }
 
-/// Tests `document`. With KNN, every document that passes the filter and has a vector matches.
+/// Tests `document`. With KNN, every document that passes the filter and has a vector matches,
+/// unless its distance exceeds `distance_max`.
 pub(crate) fn evaluate(
     search: &Search<'_>,
     document: &dyn Document,
+    distance_max: f64,
     work: &mut Work,
 ) -> Result<Option<Match>, Error> {
     let mut matcher = Matcher { search, document, work, distance: None };
-    if !matcher.clause(&search.query.filter)?
-        || !document::is_indexable(search.definition, document, matcher.work)?
-    {
+    if !matcher.clause(&search.query.filter)? {
         return Ok(None);
     }
     if let Some(knn) = &search.query.knn {
         matcher.distance = matcher.distance_to(knn.field, &knn.vector)?;
-        if matcher.distance.is_none() {
+        if matcher.distance.is_none_or(|distance| distance > distance_max) {
             return Ok(None);
         }
     }
-    Ok(Some(Match { distance: matcher.distance }))
+    // Validation reads every field, so it comes last.
+    let is_valid = document::is_indexable(search.definition, document, matcher.work)?;
+    Ok(is_valid.then_some(Match { distance: matcher.distance }))
 }
 
 struct Matcher<'a> {

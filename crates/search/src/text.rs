@@ -28,6 +28,10 @@ impl StopWords {
         Self(ENGLISH_STOP_WORDS.split(' ').map(Vec::from).collect())
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(Vec::as_slice)
+    }
+
     pub(crate) fn contains(&self, word: &[u8]) -> bool {
         self.0.contains(word)
     }

@@ -19,7 +19,12 @@ pub enum Algorithm {
     /// FLAT.
     Flat,
     /// HNSW.
-    Hnsw,
+    Hnsw {
+        /// `M`, retained for FT.INFO.
+        edges: usize,
+        /// `EF_CONSTRUCTION`, retained for FT.INFO.
+        ef_construction: usize,
+    },
 }
 
 /// The type of a vector's elements.

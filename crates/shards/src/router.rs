@@ -68,6 +68,7 @@ mod saved_request;
 mod scan;
 mod scatter_gather;
 mod script_cache;
+mod search;
 mod session;
 mod shard_access;
 mod shared;

@@ -90,6 +90,7 @@ const ELSEWHERE: &[Planted] = &[
     Planted::RetryOvertakesInNamespace,
     Planted::EvictIgnoresCacheList,
     Planted::RecoveryKeepsPrefixTwice,
+    Planted::RenameBypassesIndexes,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

@@ -235,7 +235,7 @@ impl Selector {
         Ok(())
     }
 
-    /// See [`super::User::rule_newer_than`].
+    /// Returns a command or category in the rules that is newer than the cluster `format`.
     pub(super) fn rule_newer_than(&self, format: u64) -> Option<&[u8]> {
         // Released versions accept rules for their own commands in every cluster format.
         const UNCHECKED_FORMAT: u64 = 4;

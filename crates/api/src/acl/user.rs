@@ -12,7 +12,7 @@ use crate::{Args, CommandId, OwnedArgs, Spec};
 
 use super::denied::Denied;
 use super::roles::{ROOT, Role, Roles};
-use super::selector::{Selector, Wrong};
+use super::selector::{Access, Selector, Wrong};
 
 /// How the rule for a role begins.
 const ROLE: &[u8] = b"role:";
@@ -380,6 +380,16 @@ impl User {
             worst = worst.max(denial);
         }
         Err(worst)
+    }
+
+    /// Returns the prefixes under which the user may access every key with a search command.
+    /// Creating or dropping an index requires write permission in addition to read permission.
+    pub fn searchable_prefixes(&self, spec: &'static Spec, args: Args<'_>) -> Vec<&[u8]> {
+        let access = Access { reads: true, writes: spec.is_write() };
+        let selectors = self.selectors().filter(|it| it.denial(spec, None, args).is_none());
+        let patterns = selectors.flat_map(|selector| selector.patterns(access));
+        let prefixes = patterns.filter_map(|pattern| pattern.strip_suffix(b"*"));
+        prefixes.filter(|prefix| crate::glob::literal_prefix(prefix) == *prefix).collect()
     }
 
     /// Returns true if the user may subscribe to `channel`, which is a pattern if `is_pattern` is

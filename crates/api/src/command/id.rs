@@ -686,10 +686,20 @@ pub enum CommandId {
     JsonDebug = 584,
     /// RESTORE-PIECE with a JSON document.
     JsonRestore = 585,
+    /// FT.CREATE.
+    FtCreate = 590,
+    /// FT.DROPINDEX.
+    FtDropindex = 591,
+    /// FT.INFO.
+    FtInfo = 592,
+    /// `FT._LIST`.
+    FtList = 593,
+    /// FT.SEARCH.
+    FtSearch = 594,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets
 /// from 336, lists from 368, streams from 400, scripts from 460, pub/sub from 480, bits,
-/// HyperLogLog and places from 512, JSON from 560. Commands of any family that came later are from
-/// 600.
+/// HyperLogLog and places from 512, JSON from 560, search from 590. Commands of any family that
+/// came later are from 600.
 pub(super) const COUNT: usize = 704;

@@ -15,11 +15,43 @@ pub const MISSING: &[(&str, &[&str])] = &[
         &["FAILOVER", "REPLICAOF", "SLAVEOF"],
     ),
     ("every node serves every key, so no client is redirected", &["ASKING"]),
+    (
+        "Quorate supports exact queries only, with FT.SEARCH",
+        &[
+            "FT.AGGREGATE",
+            "FT.CONFIG",
+            "FT.CURSOR",
+            "FT.DICTADD",
+            "FT.DICTDEL",
+            "FT.DICTDUMP",
+            "FT.EXPLAIN",
+            "FT.EXPLAINCLI",
+            "FT.GET",
+            "FT.HYBRID",
+            "FT.MGET",
+            "FT.PROFILE",
+            "FT.SPELLCHECK",
+            "FT.SUGADD",
+            "FT.SUGDEL",
+            "FT.SUGGET",
+            "FT.SUGLEN",
+            "FT.SYNDUMP",
+            "FT.SYNUPDATE",
+            "FT.TAGVALS",
+        ],
+    ),
+    (
+        "use FT.DROPINDEX and FT.CREATE; a new index can be searched immediately",
+        &["FT.ALIASADD", "FT.ALIASDEL", "FT.ALIASUPDATE", "FT.ALTER", "FT.DROP"],
+    ),
 ];
 
 /// Missing subcommands, written as `COMMAND SUBCOMMAND`, with the reason for each group.
 pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
-    ("Quorate does not support modules", &["MODULE LOAD", "MODULE LOADEX", "MODULE UNLOAD"]),
+    (
+        "Quorate cannot load modules; JSON and search are built in",
+        &["MODULE LOAD", "MODULE LOADEX", "MODULE UNLOAD"],
+    ),
     ("`quorate member transfer` changes the leader", &["CLUSTER FAILOVER", "SENTINEL FAILOVER"]),
     (
         "`quorate member` adds and removes nodes",

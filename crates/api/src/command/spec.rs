@@ -7,6 +7,7 @@ use super::{CommandId, Cost, Format};
 use crate::args::Args;
 use crate::kind::Kind;
 use crate::reply::Reply;
+use crate::search;
 use crate::versioned::parse;
 
 /// The group under which a command is listed in the documentation and by
@@ -33,6 +34,8 @@ pub enum Family {
     Stream,
     /// JSON documents.
     Json,
+    /// Search indexes.
+    Search,
     /// Commands on keys of any type.
     Generic,
     /// Commands on the etcd-compatible versioned keys, which are separate from the Redis databases.
@@ -520,6 +523,8 @@ impl Spec {
                 };
                 Reply::Map(pairs.into_iter().filter_map(pair).collect())
             }
+            Reply::Array(items) if self.id == CommandId::FtSearch => search::resp3::results(items),
+            Reply::Map(pairs) if self.id == CommandId::FtInfo => search::resp3::info(pairs),
             reply => super::json::resp3(self.id, reply),
         }
     }

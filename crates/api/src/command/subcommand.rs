@@ -136,7 +136,7 @@ pub static SUBCOMMANDS: &[Subcommand] = &[
     row(Id::Memory, "STATS", 2, "4.0.0", "", "Returns memory statistics for this node.").flags(Flags::NO_SCRIPT).tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     row(Id::Memory, "USAGE", -3, "4.0.0", "key [SAMPLES count]", "Estimates the memory usage of a key and its value, in bytes.").flags(Flags::READ).keyed(2, &["RO"]),
     row(Id::Module, "HELP", 2, "5.0.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),
-    row(Id::Module, "LIST", 2, "4.0.0", "", "Returns an empty list, because Quorate does not support modules.").flags(Flags::ADMIN).flags(Flags::NO_SCRIPT).tips(&["nondeterministic_output_order"]),
+    row(Id::Module, "LIST", 2, "4.0.0", "", "Reports the built-in JSON and search commands as modules.").flags(Flags::ADMIN).flags(Flags::NO_SCRIPT).tips(&["nondeterministic_output_order"]),
     row(Id::Object, "ENCODING", 3, "2.2.3", "key", "Returns the internal encoding of a value.").flags(Flags::READ).keyed(2, &["RO"]).tips(&["nondeterministic_output"]),
     row(Id::Object, "FREQ", 3, "4.0.0", "key", "Returns the access frequency of a key.").flags(Flags::READ).keyed(2, &["RO"]).tips(&["nondeterministic_output"]),
     row(Id::Object, "HELP", 2, "6.2.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),

@@ -5,8 +5,12 @@ use crate::command::Family;
 use crate::glob::literal_prefix;
 use crate::limits::DATABASES;
 use crate::namespace::{NamespaceId, Namespaces};
+use crate::search::declared_prefixes;
 use crate::slot::{SLOTS, slot, tagged_slot};
 use crate::{Args, CommandId as Id, Reply, Spec};
+
+const SPREAD_INDEX: &str = "the keys of an index must be on one shard: use prefixes of one \
+    namespace that is not spread (see `quorate shard list`), or prefixes with the same hash tag";
 
 impl Namespaces {
     /// Returns the scope of `key` in the database `db`.
@@ -55,6 +59,14 @@ impl Namespaces {
         Some(scope?.within(namespace))
     }
 
+    /// Returns the common scope of all keys that a search index with these `prefixes` can cover.
+    pub fn scope_of_index(&self, prefixes: &[impl AsRef<[u8]>]) -> Option<FullScope> {
+        match common(prefixes.iter().map(|prefix| self.scope_under(0, prefix.as_ref()))) {
+            Need::One(scope) => scope,
+            _ => None,
+        }
+    }
+
     fn only_under(&self, db: u8, start: &[u8]) -> Option<NamespaceId> {
         let mut found = self.under(db, start);
         if found.len() == 1 { found.pop_first() } else { None }
@@ -99,6 +111,10 @@ impl Namespaces {
             Rule::KeysAndPatterns => {
                 self.check_patterns(db, args)?;
                 self.need_of_keys(db, spec, args)
+            }
+            Rule::IndexPrefixes => {
+                let scope = self.scope_of_index(&declared_prefixes(args));
+                Need::One(scope.ok_or_else(|| Reply::err(SPREAD_INDEX))?)
             }
             Rule::TwoDatabases => Need::One(self.scope_of_swap(args)?),
             Rule::Database => {
@@ -209,6 +225,9 @@ pub fn searched_prefixes<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'
         Some(Rule::Database | Rule::Slot) => vec![(db, matched_start(spec, args))],
         Some(Rule::KeysAndPatterns) => {
             sort_patterns(args).into_iter().map(|(_, start)| (db, start)).collect()
+        }
+        Some(Rule::IndexPrefixes) => {
+            declared_prefixes(args).into_iter().map(|start| (db, start)).collect()
         }
         Some(Rule::TwoDatabases) => {
             args.iter_from(1).filter_map(database).map(|db| (db, &b""[..])).collect()

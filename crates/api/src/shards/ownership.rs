@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ShardId, Slots};
 use crate::namespace::{NamespaceId, Namespaces};
 use crate::prefix::Prefix;
-use crate::slot::slot;
+use crate::slot::{slot, tagged_slot};
 
 /// A set of Redis keys: some hash slots of one namespace. The default set is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +35,13 @@ impl KeySet {
             return self.has_databases;
         }
         self.slots.is_all() || self.slots.contains(slot(key))
+    }
+
+    /// Returns true if the set has every key of database 0 that starts with `prefix`.
+    pub fn contains_prefix(&self, prefix: &[u8]) -> bool {
+        let has_slots = self.slots.is_all()
+            || tagged_slot(prefix).is_some_and(|slot| self.slots.contains(slot));
+        has_slots && self.namespaces.under(0, prefix).into_iter().eq([self.namespace])
     }
 
     /// Returns true if both sets have the same keys, even if their tables differ in the prefixes of

@@ -153,7 +153,7 @@ pub(super) fn accesses(request: Observed<'_>) -> Vec<Access<'_>> {
         }
         // The router sends a top-level SCAN, KEYS or FLUSHDB to every shard that is involved.
         let is_top_level = matches!(request, Observed::Command(..));
-        if is_top_level && keys.is_empty() && call.spec.id != Id::Swapdb {
+        if is_top_level && keys.is_empty() && !matches!(call.spec.id, Id::Swapdb | Id::FtCreate) {
             continue;
         }
         all.extend(keys.into_iter().map(|(db, key)| (Usage::Key, db, key)));

@@ -94,6 +94,7 @@ pub fn reads_elements(command: Id) -> bool {
     // No wildcard: the elements of a forgotten family would be read on the loop.
     match spec(command).family {
         F::List => !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx),
+        F::Search => command == Id::FtDropindex,
         F::Geo | F::Hash | F::Set | F::SortedSet | F::Stream | F::Versioned => true,
         F::String | F::Bitmap | F::Hyperloglog | F::Generic | F::Scripting | F::Internal => false,
         F::Json | F::Transaction | F::PubSub | F::Connection | F::Server => false,

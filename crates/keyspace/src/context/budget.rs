@@ -193,6 +193,13 @@ impl<'a> Budgeted<'a> {
         self.spend(records.saturating_add(records_in(bytes)))
     }
 
+    /// Allows at most `records` more. Returns true if a larger budget would not help the read.
+    pub(crate) fn restrict(&self, records: u64) -> bool {
+        let records = usize::try_from(records).unwrap_or(usize::MAX);
+        self.left.update(|left| left.min(records));
+        self.left.get() == records
+    }
+
     /// How many more records this read may spend.
     pub(crate) fn records_left(&self) -> u64 {
         self.meter.records_left().min(self.left.get() as u64)

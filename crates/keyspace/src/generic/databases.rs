@@ -7,6 +7,7 @@ use crate::context::applying::Applying;
 use crate::context::number;
 use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
+use crate::layout::search_index::INDEXED_DB;
 use crate::store::changes::{Change, Flush};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
@@ -47,6 +48,11 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let databases = on.store.system.databases.get();
         if let Some(db) = [first, second].into_iter().find(|db| !databases.can_swap(*db)) {
             return Ok(Reply::err(format!("database {db} can't be swapped during a split")));
+        }
+        if [first, second].contains(&INDEXED_DB) && !databases.indexes.all().is_empty() {
+            return Ok(Reply::err(
+                "database 0 can't be swapped while it has search indexes; drop the indexes first",
+            ));
         }
         note(on, CommandId::Swapdb, [first, second]);
         on.store.system.databases.change().swap(first, second, on.revision);

@@ -16,6 +16,7 @@ use crate::context::budget::Budget;
 use crate::keyspace::Keyspace;
 use crate::keyspace::frozen::FetchedRecords;
 use crate::layout::revision::Moment;
+use crate::search::Indexing;
 use crate::system::scripts;
 
 /// The outcome of one command of a trial.
@@ -64,12 +65,14 @@ impl DryRun {
         timestamp_ms: u64,
         expire_max: usize,
         clear_max: usize,
+        indexing: Indexing,
     ) -> FetchedRecords {
         let (result, fetched) = self.run(|keyspace| {
             keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
-            keyspace.housekeep(expire_max, clear_max)
+            keyspace.housekeep(expire_max, clear_max)?;
+            keyspace.update_indexes(indexing)
         });
-        result.map_or_else(|error| Fetched::failed(error).into(), |_| fetched)
+        result.map_or_else(|error| Fetched::failed(error).into(), |()| fetched)
     }
 }
 

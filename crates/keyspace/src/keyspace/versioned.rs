@@ -79,10 +79,10 @@ impl Keyspace {
         self.store.set_versioned(State { revision, compacted: revision, ..state })
     }
 
-    /// True for a command on versioned keys that reads records which its arguments don't name. Only
+    /// True for a command without keys that reads records which its arguments don't name. Only
     /// a dry run can bring those into memory.
     #[must_use]
     pub fn reads_unnamed_records(&self, id: CommandId, args: Args<'_>) -> bool {
-        read_set::reads_unnamed_records(&self.store, id, args)
+        id == CommandId::FtDropindex || read_set::reads_unnamed_records(&self.store, id, args)
     }
 }

@@ -15,6 +15,7 @@ use crate::layout::codec::Decoder;
 use crate::layout::foreign::{Foreign, SplitCounts, part_of};
 use crate::layout::index_counts::{IndexCounts, Tally};
 use crate::layout::key_set::{self, ALL_SLOTS, Coverage, KeyRanges};
+use crate::layout::search_index::Indexes;
 use crate::layout::slot::HASH_BITS;
 
 /// [`DATABASES`], as a length.
@@ -70,6 +71,8 @@ pub(crate) struct Databases {
     pub(crate) caches: Arc<PrefixSet>,
     /// The group's own cache keys in each database that is only partly a cache.
     pub(crate) cache_counts: Option<Box<IndexCounts>>,
+    /// The search indexes, which also have their own records.
+    pub(crate) indexes: Indexes,
 }
 
 impl Default for Databases {
@@ -83,6 +86,7 @@ impl Default for Databases {
             counts: None,
             caches: Arc::default(),
             cache_counts: None,
+            indexes: Indexes::default(),
         };
         for row in &mut databases.rows {
             row.physical = databases.next_physical;

@@ -27,6 +27,8 @@
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`
 //! [01][33]                        the alarms that operators have raised; see `versioned`
+//! [01][34][name]                  -> the arguments of FT.CREATE; see `search_index`
+//! [01][35][name]                  -> the state of a search index
 //! [01][38]                        in a shard: how far it has copied from the root; see `shared`
 //! ```
 
@@ -61,6 +63,8 @@ const IMPORT: u8 = 0x30;
 const BACKUPS: u8 = 0x31;
 const VERSIONED: u8 = 0x32;
 const ALARMS: u8 = 0x33;
+const INDEX_SCHEMA: u8 = 0x34;
+const INDEX_STATE: u8 = 0x35;
 const COPIED: u8 = 0x38;
 
 /// The layout that this version reads and writes.
@@ -291,6 +295,20 @@ pub(crate) fn role_key(name: &[u8]) -> KeyBuf {
 /// Key of the alarms that operators have raised.
 pub(crate) fn alarms_key() -> KeyBuf {
     kind(ALARMS)
+}
+
+/// Key of the schema of a search index.
+pub(crate) fn index_schema_key(name: &[u8]) -> KeyBuf {
+    let mut key = kind(INDEX_SCHEMA);
+    key.push(name);
+    key
+}
+
+/// Key of the state of a search index.
+pub(crate) fn index_state_key(name: &[u8]) -> KeyBuf {
+    let mut key = kind(INDEX_STATE);
+    key.push(name);
+    key
 }
 
 /// Key of [`Copied`].

@@ -83,7 +83,14 @@ pub fn may_supply(spec: &Spec) -> bool {
         F::Internal => {
             matches!(spec.id, Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::StagePublish)
         }
-        F::String | F::Bitmap | F::Hyperloglog | F::Hash | F::Set | F::Versioned | F::Json => false,
+        F::String
+        | F::Bitmap
+        | F::Hyperloglog
+        | F::Hash
+        | F::Set
+        | F::Versioned
+        | F::Json
+        | F::Search => false,
         F::Scripting | F::Transaction | F::PubSub | F::Connection | F::Server => false,
     }
 }

@@ -110,6 +110,7 @@ pub(crate) struct Mark {
 
 /// Who listens to what, and the items that were not taken yet.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "two flags cache tests for every write")]
 pub(crate) struct Changes {
     /// The revision of the command under way.
     pub(crate) revision: u64,
@@ -117,6 +118,10 @@ pub(crate) struct Changes {
     pub(crate) flushes: Vec<Flush>,
     /// True while anybody listens to any key.
     is_heard: bool,
+    /// Set once the store has a search index, and never reset.
+    has_indexes: bool,
+    /// Whether `is_heard` or `has_indexes` is set, so that a write tests only one flag.
+    is_observed: bool,
     /// Somebody listens to all keys.
     hears_all: bool,
     /// The number of listeners of single keys, by database.
@@ -131,6 +136,7 @@ impl Changes {
     pub(crate) fn listen(&mut self, db: u8, key: &[u8]) {
         *self.heard.entry(db).or_default().entry(key.into()).or_default() += 1;
         self.is_heard = true;
+        self.is_observed = true;
     }
 
     pub(crate) fn unlisten(&mut self, db: u8, key: &[u8]) {
@@ -149,6 +155,19 @@ impl Changes {
     pub(crate) fn listen_to_all(&mut self, hears_all: bool) {
         self.hears_all = hears_all;
         self.is_heard = hears_all || !self.heard.is_empty();
+        self.is_observed = self.is_heard || self.has_indexes;
+    }
+
+    /// Makes [`Self::is_observed`] true from now on, because an index must see every write.
+    pub(super) fn observe_for_indexes(&mut self) {
+        self.has_indexes = true;
+        self.is_observed = true;
+    }
+
+    /// Returns false if neither a listener nor a search index depends on the changes of keys.
+    #[inline]
+    pub(super) fn is_observed(&self) -> bool {
+        self.is_observed
     }
 
     pub(crate) fn hears_all(&self) -> bool {

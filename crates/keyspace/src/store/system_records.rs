@@ -14,6 +14,7 @@ use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
 use crate::layout::housekeeping::Housekeeping;
 use crate::layout::revision::revision_after;
+use crate::layout::search_index::Indexes;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::{system_space, versioned_state};
 
@@ -59,6 +60,7 @@ impl SystemRecords {
         let mut databases =
             cached(engine, &system_space::databases_key(), fresh, Databases::decode)?;
         databases.value.caches = system_space::caches(engine)?.into();
+        databases.value.indexes = Indexes::load(engine)?;
         Ok(Self {
             format: system_space::cluster_format(engine)?,
             memory_limit: limit.ok_or_else(|| damaged("memory limit"))?,

@@ -84,6 +84,7 @@ pub(crate) fn keep_only(
     if !keeps_versioned {
         drop_records_of_root(store)?;
     }
+    store.keep_indexes_within(keys)?;
     let kept = tallies_of(store, keys)?;
     let has_counters = store.system.versioned != State::UNUSED;
     let databases = store.system.databases.change();
@@ -121,6 +122,7 @@ fn drop_records_of_root(store: &mut Store) -> Result<(), EngineError> {
 
 /// Lets housekeeping remove the foreign keys. Nothing can be taken back after this.
 pub(crate) fn release(store: &mut Store) -> Result<(), EngineError> {
+    store.drop_indexes(&|index| index.state.is_foreign)?;
     let databases = store.system.databases.change();
     databases.counts = None;
     let Some(foreign) = &mut databases.foreign else { return Ok(()) };

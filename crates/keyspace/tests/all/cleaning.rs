@@ -66,7 +66,12 @@ fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
         if !due.unwrap() {
             break;
         }
-        let fetched = keyspace.dry_run().housekeep(now_ms, EXPIRE_MAX, CLEAR_MAX);
+        let fetched = keyspace.dry_run().housekeep(
+            now_ms,
+            EXPIRE_MAX,
+            CLEAR_MAX,
+            quorate_keyspace::Indexing::default(),
+        );
         keyspace.hold(fetched).unwrap();
         entry(keyspace, now_ms, |keyspace| keyspace.housekeep(EXPIRE_MAX, CLEAR_MAX).unwrap());
         keyspace.release();

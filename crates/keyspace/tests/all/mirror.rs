@@ -176,6 +176,18 @@ fn json_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     }
 }
 
+/// As [`arguments`], for a search command.
+fn search_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
+    let line = dice.word(match name {
+        "FT.CREATE" => &["h SCHEMA m1 AS g TAG m2 TAG", "j ON JSON PREFIX 1 j SCHEMA $.t AS g TAG"],
+        "FT.SEARCH" => &["h *", "h @g:{1}", "j @g:{true}"],
+        "FT.DROPINDEX" => &["h", "j DD"],
+        "FT.INFO" => &["h", "j"],
+        _ => return Vec::new(),
+    });
+    line.split(|byte| *byte == b' ').map(Vec::from).collect()
+}
+
 /// Arguments for `spec` behind its name, mostly right ones.
 fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
@@ -554,6 +566,7 @@ fn call(spec: &Spec, now_ms: u64, dice: &mut Dice) -> OwnedArgs {
     words.extend(match spec.family {
         command::Family::Versioned => versioned_arguments(spec.name, dice),
         command::Family::Json => json_arguments(spec.name, dice),
+        command::Family::Search => search_arguments(spec.name, dice),
         _ => arguments(spec, now_ms, dice),
     });
     OwnedArgs::new(words)
@@ -617,6 +630,9 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     }
     if index.is_multiple_of(5) {
         keyspace.housekeep(64, 256).unwrap();
+        keyspace
+            .update_indexes(quorate_keyspace::Indexing { records_max: 64, is_full: false })
+            .unwrap();
     }
     keyspace.finish().unwrap();
 }

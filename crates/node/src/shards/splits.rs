@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_api::AdminReply;
-use quorate_api::namespace::NAMESPACES_FORMAT;
+use quorate_api::namespace::{NAMESPACES_FORMAT, Namespaces};
 use quorate_api::shards::{ShardId, Split};
 use quorate_consensus::{Change, Group, MemberChange};
 use quorate_replica::Replica;
@@ -64,6 +64,12 @@ impl Node {
     pub fn config_of_learner(&self, plan: &Split) -> Config {
         let origin = Some(SplitOrigin { split: plan.number, parent: plan.parent });
         Config { origin, ..self.config_of_shard(plan.child) }
+    }
+
+    /// Returns the reason against splits that result in `namespaces`, if those splits would divide
+    /// one of this group's search indexes.
+    pub fn index_conflict(&self, namespaces: &Namespaces) -> Option<String> {
+        self.driver.borrow().replica.keyspace().index_conflict(namespaces)
     }
 
     /// Describes this group's most recent split. Returns `None` if there was none, or if this
@@ -211,7 +217,7 @@ fn split_if_ready(replica: &Replica, plan: &Split, now_ms: u64) -> Option<Step> 
     let is_ready = learners.len() == plan.machines.len()
         && !replica.keyspace().is_counting()
         && !replica.is_ending()
-        && replica.catalog().can_split(plan);
+        && replica.catalog().can_split(replica.keyspace(), plan);
     let kept_after = learners.iter().map(|it| it.matched).min()?;
     let at_ms = now_ms.max(replica.keyspace().timestamp_ms());
     is_ready.then_some(Step::Split { kept_after, at_ms })

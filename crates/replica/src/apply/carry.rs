@@ -1,6 +1,7 @@
 //! Executes the commands of an entry on a keyspace, either for the state machine or for a trial
 //! execution on the leader.
 
+use quorate_api::command::Flags;
 use quorate_api::{CommandId, Reply, Watch};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
@@ -45,7 +46,7 @@ pub(crate) fn apply(
             }
             Ok(parts.reply(*reply)?)
         }
-        Part::Once { .. } | Part::Origin { .. } | Part::Housekeep { .. } | Part::Attempt { .. } => {
+        Part::Once { .. } | Part::Origin { .. } | Part::Housekeep(_) | Part::Attempt { .. } => {
             unreachable!("nobody waits for it")
         }
     }
@@ -64,6 +65,9 @@ pub(crate) fn command(
 ) -> Result<Reply, EngineError> {
     if command.spec.id == CommandId::Evict && planted::is(Planted::EvictIgnoresCacheList) {
         return keyspace.evict_unlisted(command.db, parts.args(command));
+    }
+    if command.spec.flags.has(Flags::RENAMES) && planted::is(Planted::RenameBypassesIndexes) {
+        return keyspace.apply_unindexed(command.db, command.spec, parts.args(command));
     }
     keyspace.apply(command.db, command.spec, parts.args(command))
 }

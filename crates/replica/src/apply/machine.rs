@@ -19,7 +19,7 @@ use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
-use crate::entry::{Command, Part, Parts};
+use crate::entry::{CleanupBatch, Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
@@ -83,7 +83,7 @@ pub struct ClusterState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unfinished {
     records_before: u64,
-    housekeep: Option<(usize, usize)>,
+    housekeep: Option<CleanupBatch>,
 }
 
 /// Receives the answers of an entry, in order.
@@ -444,8 +444,11 @@ impl Machine {
 
     /// Does the housekeeping of an entry, which limits its work itself, and ends the entry.
     pub(crate) fn finish(&mut self, entry: &Committed, open: Unfinished) -> Result<(), ApplyError> {
-        if let Some((expire_max, clear_max)) = open.housekeep {
+        if let Some(CleanupBatch { expire_max, clear_max, indexing }) = open.housekeep {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
+            self.keyspace.update_indexes(indexing)?;
+            self.more_to_clean |=
+                indexing.records_max > 0 && self.keyspace.has_index_work(indexing.is_full);
         }
         self.keyspace.finish()?;
         self.last_records = self.keyspace.spent().records - open.records_before;
@@ -473,7 +476,7 @@ impl Machine {
         bytes: &Bytes,
         placed: &[Interposed],
         answers: Answers<'_>,
-    ) -> Result<Option<(usize, usize)>, ApplyError> {
+    ) -> Result<Option<CleanupBatch>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
@@ -503,11 +506,11 @@ impl Machine {
                     name = Some((parts.client(client), sequence, fingerprint));
                     continue;
                 }
-                Part::Housekeep { expire_max, clear_max } => {
+                Part::Housekeep(limits) => {
                     if parts.position() < bytes.len() {
                         return Err(parts.wrong("a part after housekeeping").into());
                     }
-                    housekeep = Some((expire_max, clear_max));
+                    housekeep = Some(limits);
                     continue;
                 }
                 Part::Attempt { ticket, command } => {

@@ -16,7 +16,7 @@ use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements}
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::ApplyQueue;
-use crate::entry::{self, Part, Parts};
+use crate::entry::{self, CleanupBatch, Part, Parts};
 use crate::jobs::{For, Job};
 use crate::local::Local;
 use crate::write::batch::Writes;
@@ -100,18 +100,18 @@ impl ReadSet {
 #[derive(Clone, Copy)]
 struct Housekeep {
     timestamp_ms: u64,
-    expire_max: usize,
-    clear_max: usize,
+    limits: CleanupBatch,
 }
 
 impl Housekeep {
     /// Fetches the records that this round reads. The entry at `index` must be the next to be
     /// applied: a dry run on an earlier state would find other records, and save no waiting.
     fn fetch(self, on: &Local, index: Index) {
-        let (dry_run, Self { timestamp_ms, expire_max, clear_max }) =
-            (on.keyspace().dry_run(), self);
+        let dry_run = on.keyspace().dry_run();
+        let CleanupBatch { expire_max, clear_max, indexing } = self.limits;
         on.read_elsewhere(move || {
-            Job::KeysRead(index, dry_run.housekeep(timestamp_ms, expire_max, clear_max), For::Now)
+            let fetched = dry_run.housekeep(self.timestamp_ms, expire_max, clear_max, indexing);
+            Job::KeysRead(index, fetched, For::Now)
         });
     }
 }
@@ -131,7 +131,9 @@ fn accesses_of(
     while let Ok(Some(part)) = parts.next() {
         for command in part.commands() {
             let args = parts.args(command);
-            if command.spec.flags.has(Flags::INTERNAL) || command.spec.family == Family::Versioned {
+            if command.spec.flags.has(Flags::INTERNAL)
+                || matches!(command.spec.family, Family::Versioned | Family::Search)
+            {
                 access(Access::Internal { command: command.spec.id, args });
             }
             for at in command.spec.key_positions(args) {
@@ -149,8 +151,8 @@ fn accesses_of(
             Part::Once { client, sequence, .. } => {
                 access(Access::Once { client: parts.client(client), sequence });
             }
-            Part::Housekeep { expire_max, clear_max } => {
-                housekeep = Some(Housekeep { timestamp_ms, expire_max, clear_max });
+            Part::Housekeep(limits) => {
+                housekeep = Some(Housekeep { timestamp_ms, limits });
             }
             Part::Command(_) | Part::Attempt { .. } | Part::Tried { .. } | Part::Origin { .. } => {}
         }
@@ -333,8 +335,9 @@ fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
     keyspace.limit_work();
     keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed });
     while let Some(part) = parts.next()? {
-        if let Part::Housekeep { expire_max, clear_max } = part {
-            keyspace.housekeep(expire_max, clear_max)?;
+        if let Part::Housekeep(limits) = part {
+            keyspace.housekeep(limits.expire_max, limits.clear_max)?;
+            keyspace.update_indexes(limits.indexing)?;
         }
         for command in part.commands() {
             carry::command(keyspace, &parts, command)?;

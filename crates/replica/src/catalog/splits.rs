@@ -105,9 +105,12 @@ impl Catalog {
     }
 
     /// Returns true if this group owns the keys that `plan` moves and, if it is a shard, others.
-    pub fn can_split(&self, plan: &Split) -> bool {
+    /// The plan must not divide a search index.
+    pub fn can_split(&self, keyspace: &Keyspace, plan: &Split) -> bool {
+        let keeps_indexes =
+            |(left, _): (Ownership, _)| keyspace.index_conflict(&left.namespaces).is_none();
         match self.ownership() {
-            Some(owner) => plan.divide(owner).is_some(),
+            Some(owner) => plan.divide(owner).is_some_and(keeps_indexes),
             None => plan.first_shard().is_some() && self.has_all_keys(),
         }
     }
@@ -133,6 +136,9 @@ impl Catalog {
             (Step::Begin(_), Some((left, child))) => {
                 let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
                 keyspace.count_keys(&[kept, child.keys()]);
+                if let Some(why) = keyspace.index_conflict(&child.namespaces) {
+                    tracing::warn!("the split cannot finish, because {why}");
+                }
             }
             (Step::Join(node, member), _) => self.members.add_forking(*node, member.clone()),
             // The leader checks `can_split` before it proposes SPLIT.

@@ -15,7 +15,10 @@ fn the_bytes_of_an_entry_are_fixed() {
     put_origin(&mut out, NodeId(2), 300, 1);
     put_once(&mut out, b"c", 5, 0x0102);
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());
-    put_housekeep(&mut out, 16, 32);
+    put_housekeep(
+        &mut out,
+        CleanupBatch { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
+    );
     seal(&mut out, 0x1122, 0x33);
     let golden = [
         &[1_u8, 0x22, 0x11, 0, 0, 0, 0, 0, 0, 0x33, 0, 0, 0, 0, 0, 0, 0][..],
@@ -89,7 +92,10 @@ fn a_forwarded_batch_is_counted_and_checked() {
     let mut dangling = out.clone();
     put_once(&mut dangling, b"c", 2, 2);
     assert!(check_forwarded(&dangling).is_err());
-    put_housekeep(&mut out, 1, 1);
+    put_housekeep(
+        &mut out,
+        CleanupBatch { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
+    );
     assert!(check_forwarded(&out).is_err());
 }
 

@@ -254,7 +254,7 @@ impl Run<'_, '_, '_, '_> {
                         taken => taken?,
                     }
                 }
-                Part::Housekeep { .. } | Part::Tried { .. } => {
+                Part::Housekeep(_) | Part::Tried { .. } => {
                     unreachable!("clients send no such part")
                 }
             }

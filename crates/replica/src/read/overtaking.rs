@@ -81,7 +81,7 @@ impl WriteSet {
             let Some(part) = next else { return Ok(true) };
             // Reads notice by themselves that a key has expired. But a hash exists until
             // housekeeping has removed its last field.
-            if let Part::Housekeep { .. } = part {
+            if let Part::Housekeep(_) = part {
                 let hashes = state.hashes_with_expired_fields(self.timestamp_ms, HASHES_MAX)?;
                 if hashes.len() == HASHES_MAX {
                     return Ok(false);

@@ -14,7 +14,9 @@ use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::Index;
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
+use quorate_keyspace::Indexing;
 
+use crate::entry::CleanupBatch;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::scrub::is_scrub_due;
@@ -94,11 +96,13 @@ impl Allowance {
     }
 }
 
-/// The limits of one round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CleanupBatch {
-    pub(crate) expire_max: usize,
-    pub(crate) clear_max: usize,
+/// Returns the limits of an indexing step, if a search index needs one.
+pub(crate) fn indexing_step(on: &Local, records_max: usize) -> Option<Indexing> {
+    if !on.keyspace().has_index_work(false) {
+        return None;
+    }
+    let is_full = on.is_disk_full() || (on.is_over_memory() && !on.can_free_memory());
+    on.keyspace().has_index_work(is_full).then_some(Indexing { records_max, is_full })
 }
 
 /// The leader's rounds of housekeeping. They run one at a time, except those that go with clients'
@@ -191,6 +195,7 @@ impl CleanupPace {
         let keyspace = on.keyspace();
         let due = if keyspace.versioned().is_cleaning
             || keyspace.has_split_work()
+            || indexing_step(on, CLEAR_MAX).is_some()
             || is_scrub_due(on, now_ms)
         {
             Ok(true)
@@ -239,7 +244,8 @@ impl CleanupPace {
         let for_writes = self.owed.min(CLEAR_MAX * written.max(CLEAR_TIMES_MAX));
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
         self.owed = self.owed.saturating_sub(clear_max);
-        CleanupBatch { expire_max: EXPIRE_MAX * self.times.max(self.times_written), clear_max }
+        let expire_max = EXPIRE_MAX * self.times.max(self.times_written);
+        CleanupBatch { expire_max, clear_max, indexing: Indexing::default() }
     }
 
     /// True when the entry at `index` has the round that is under way.

@@ -185,10 +185,12 @@ impl Eviction {
             EvictionStep::None => {}
             _ => return,
         }
-        // The elements of an evicted collection are freed later. Evicting more before that would
-        // evict many times as much as necessary. The work of a split takes too long to wait for.
-        let is_freeing = cleanup.have_left_some() && !on.keyspace().has_split_work();
-        if on.keyspace().has_garbage() || is_freeing {
+        // The elements and postings of an evicted key are freed later. Evicting more before that
+        // would evict too much. A split or the initial scan of an index takes too long to wait for.
+        let keyspace = on.keyspace();
+        let has_long_work = keyspace.has_split_work() || keyspace.has_index_work(false);
+        let is_freeing = cleanup.have_left_some() && !has_long_work;
+        if keyspace.has_garbage() || keyspace.has_outdated_postings() || is_freeing {
             self.freed_until = applied.next();
             cleanup.is_due |= live.bytes > on.memory_limit && !cleanup.are_on();
             return;

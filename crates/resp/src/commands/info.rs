@@ -40,7 +40,7 @@ const SECTIONS: [(&str, Section); 17] = [
     ("Stats", stats),
     ("Replication", replication),
     ("CPU", cpu),
-    ("Modules", nothing),
+    ("Modules", modules),
     ("Commandstats", commandstats),
     ("Errorstats", errorstats),
     ("Latencystats", latencystats),
@@ -128,7 +128,12 @@ impl Session {
     }
 }
 
-fn nothing(_: &Facts<'_>, _: &mut Lines) {}
+fn modules(_: &Facts<'_>, lines: &mut Lines) {
+    const DETAILS: &str = "api=1,filters=0,usedby=[],using=[],options=[]";
+    for (name, version) in super::modules::MODULES {
+        lines.put("module", format_args!("name={name},ver={version},{DETAILS}"));
+    }
+}
 
 fn server(facts: &Facts<'_>, lines: &mut Lines) {
     let server = &facts.session.server;

@@ -91,6 +91,11 @@ impl Session {
         };
         let (mut transaction, splice) = multi.split(self.db, watches.into_vec(), denial);
         transaction.watches.extend(transaction.calls.iter().filter_map(import::watch));
+        for call in &mut transaction.calls {
+            if call.spec.family == command::Family::Search {
+                call.args = self.access.restrict_search(call.spec, call.args.as_args());
+            }
+        }
         let muted = self.muted;
         if asks_nobody && transaction.calls.is_empty() && !splice.counts_replicas() {
             let (answer, missing) = self.splice(&splice, Ok(Reply::Array(Vec::new())), Self::local);

@@ -44,7 +44,7 @@ impl Session {
             && spec.flags.has(DATA)
             && spec.arity_fits(args.len())
             && spec.subcommands.is_empty()
-            && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED)
+            && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED | Flags::NO_MULTI)
             && !spec.may_wait(args)
             && self.multi.is_none()
             && self.watches.is_empty()
@@ -230,6 +230,10 @@ impl Session {
         if self.is_crowded_for(spec, args) {
             self.under_way = None;
             return self.refuse(spec, of, Err(overloaded()));
+        }
+        if spec.family == Family::Search {
+            self.search(spec, of, args);
+            return Flow::Done;
         }
         if spec.flags.has(Flags::TRANSLATED) {
             return self.submit_translated(spec, of, args);

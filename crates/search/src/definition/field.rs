@@ -7,6 +7,7 @@ use crate::{Algorithm, Element, Metric, Storage, TagOptions, VectorOptions};
 
 /// A field of a schema.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Field {
     /// The field's position in the schema, starting at 0.
     pub position: usize,
@@ -24,6 +25,8 @@ pub struct Field {
     pub index_missing: bool,
     /// NOINDEX: the field can be sorted and returned, but not queried.
     pub no_index: bool,
+    /// WITHSUFFIXTRIE, retained for FT.INFO. The option only speeds up suffix queries in Redis.
+    pub suffix_trie: bool,
 }
 
 /// The type of a field.
@@ -72,6 +75,7 @@ impl Field {
             index_empty: false,
             index_missing: false,
             no_index: false,
+            suffix_trie: false,
         };
         while field.parse_option(storage, arguments)? {}
         let can_normalize = match field.kind {
@@ -112,8 +116,7 @@ impl Field {
                 return Err(unsupported_option(b"PHONETIC", "TEXT"));
             }
             _ if holds_strings && arguments.accept("INDEXEMPTY") => self.index_empty = true,
-            // This option only speeds up suffix queries in Redis.
-            _ if holds_strings && arguments.accept("WITHSUFFIXTRIE") => {}
+            _ if holds_strings && arguments.accept("WITHSUFFIXTRIE") => self.suffix_trie = true,
             _ if arguments.accept("NOINDEX") => self.no_index = true,
             _ if arguments.accept("SORTABLE") => {
                 if arguments.accept("UNF") || storage == Storage::Json {
@@ -151,10 +154,10 @@ fn parse_kind(
 }
 
 fn parse_vector(arguments: &mut Arguments<'_>) -> Result<VectorOptions, Error> {
-    let algorithm = if arguments.accept("FLAT") {
+    let mut algorithm = if arguments.accept("FLAT") {
         Algorithm::Flat
     } else if arguments.accept("HNSW") {
-        Algorithm::Hnsw
+        Algorithm::Hnsw { edges: 16, ef_construction: 200 }
     } else {
         let feature = format!("the vector algorithm {}", quote(arguments.value("VECTOR")?));
         return Err(Error::unsupported(&feature, "use FLAT or HNSW"));
@@ -180,6 +183,12 @@ fn parse_vector(arguments: &mut Arguments<'_>) -> Result<VectorOptions, Error> {
                     b"COSINE" => Metric::Cosine,
                     _ => return Err(bad_value(value, "DISTANCE_METRIC", "L2, IP or COSINE")),
                 });
+            }
+            b"M" if let Algorithm::Hnsw { edges, .. } = &mut algorithm => {
+                *edges = attributes.integer("M")?;
+            }
+            b"EF_CONSTRUCTION" if let Algorithm::Hnsw { ef_construction, .. } = &mut algorithm => {
+                *ef_construction = attributes.integer("EF_CONSTRUCTION")?;
             }
             // Tuning attributes cannot change the result of an exact search.
             b"INITIAL_CAP" | b"BLOCK_SIZE" | b"M" | b"EF_CONSTRUCTION" | b"EF_RUNTIME" => {

@@ -7,12 +7,14 @@ use crate::text::is_space;
 pub(super) struct Scanner<'a> {
     /// The unread part of the query.
     pub(super) rest: &'a [u8],
+    /// Dialect 1 ignores apostrophes in text, which redis-om puts around its words.
+    pub(super) skips_apostrophes: bool,
     query_bytes: usize,
 }
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(query: &'a [u8]) -> Self {
-        Self { rest: query, query_bytes: query.len() }
+        Self { rest: query, skips_apostrophes: false, query_bytes: query.len() }
     }
 
     /// Skips whitespace and the punctuation that Redis ignores, and returns the next byte.
@@ -22,6 +24,7 @@ impl<'a> Scanner<'a> {
             let is_ignored = match byte {
                 b'.' | b',' | b'/' | b'?' | b'#' | b'&' | b'^' | b'`' => true,
                 b'\\' => !starts_with_escape(self.rest),
+                b'\'' => self.skips_apostrophes,
                 b'_' => term_bytes(self.rest) == 1 && !self.rest.starts_with(b"_*"),
                 _ => is_space(byte),
             };

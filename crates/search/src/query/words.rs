@@ -11,6 +11,7 @@ impl<'a> Parser<'a, '_> {
     /// Parses the operand of a text field modifier, which searches only `fields`.
     pub(super) fn scoped(&mut self, fields: Vec<&'a Field>) -> Parsed<'a> {
         self.scope = Some(fields.into());
+        self.scanner.skips_apostrophes = self.dialect == Dialect::One;
         // In dialect 1, the modifier covers consecutive words up to the first stop word.
         let covers_words = self.dialect == Dialect::One && self.at_word();
         let mut operands = Vec::new();
@@ -21,11 +22,15 @@ impl<'a> Parser<'a, '_> {
             }
         }
         let ends_scope = self.at_group_end() || self.scanner.peek() == Some(b'@');
-        if !ends_scope {
+        // The remaining words and prefixes search all text fields.
+        let mut ahead = self.scanner;
+        let continues_words = covers_words && ahead.term().is_ok();
+        if !ends_scope && !continues_words {
             self.require_dialect_2("a text field modifier that is followed by another clause")?;
+            self.refuse_ambiguous_operand()?;
         }
-        self.refuse_ambiguous_operand()?;
         self.scope = None;
+        self.scanner.skips_apostrophes &= continues_words;
         Ok(combine(operands, Clause::And))
     }
 
@@ -80,11 +85,11 @@ impl<'a> Parser<'a, '_> {
         if phrase.is_empty() {
             return self.text_clause(TextPattern::Empty);
         }
-        // Redis keeps the stop words and backslashes of a phrase, although documents lose theirs.
+        // Redis keeps the stop words of a phrase, although documents lose theirs.
         let mut words = Vec::new();
         for word in text::split(&phrase) {
             self.count_item()?;
-            words.push(word.to_vec());
+            words.push(unescape(word));
         }
         self.text_clause(TextPattern::Phrase(words))
     }

@@ -97,8 +97,7 @@ fn unsupported_searches_are_refused_by_name() {
 fn a_query_that_depends_on_the_dialect_requires_dialect_2() {
     let definition = define(SCHEMA).unwrap();
     let queries = r#"-x y;-x|y;@t:x|y;@t:(x) y;@g:{x}|@g:{y};"x-y";"x the";"1.5";@g:{x the y};$v;
-        @g:{"x"};@n:[1];@n:[1 1e+3];@n:[1 INF];(*);*=>[KNN 1 @v $v];@v:[VECTOR_RANGE 1 $v];
-        @t:x the y;@t:the x"#;
+        @g:{"x"};@n:[1];@n:[1 1e+3];@n:[1 INF];(*);*=>[KNN 1 @v $v];@v:[VECTOR_RANGE 1 $v]"#;
     for query in queries.split(';') {
         let error = parse(&definition, query, "PARAMS 2 v <1>").unwrap_err();
         assert_error(&error, ErrorKind::Unsupported, "add DIALECT 2");

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use bytes::Bytes;
+use quorate_api::namespace::Namespaces;
 use quorate_api::shards::{ShardId, Slots};
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error};
@@ -41,6 +42,9 @@ pub(crate) enum ShardRequest {
     /// Requests the estimated size of the keys that eviction must keep.
     /// Requires cluster format 5.
     KeptBytes,
+    /// Requests the reason why the shard's search indexes do not fit these namespaces, or an empty
+    /// response. Requires cluster format 5.
+    IndexConflict(Namespaces),
     /// Requests the shard's part of a backup or an export.
     Part(PartRequest),
 }
@@ -129,6 +133,13 @@ impl ShardRequest {
                 Box::pin(
                     async move { output.put(codec::encode_size(node.kept_bytes().await?)).await },
                 )
+            }
+            Self::IndexConflict(namespaces) => {
+                let node = node.clone();
+                Box::pin(async move {
+                    node.catch_up().await?;
+                    output.put(node.index_conflict(&namespaces).unwrap_or_default().into()).await
+                })
             }
             Self::Part(request) => Box::pin(request.serve(node.clone(), output)),
             Self::KeyEvents(start) => {

@@ -19,14 +19,18 @@ use super::layout::Layout;
 use super::listing::Listing;
 use super::part::{Part, PartScope, State};
 use super::saved_request::Work;
-use super::scan;
 use super::submission::Kind;
+use super::{scan, search};
 
 /// How the replies from several groups are merged into one reply for the client.
 enum Merge {
     /// All groups return the same reply, so the first reply is used.
     First,
     Sum,
+    /// For `FT._LIST`: the union of sets.
+    Union,
+    /// For a command on a search index: the reply of the shard that has the index.
+    Index,
     /// For `SCRIPT EXISTS`: the element-wise logical AND of arrays of 0 and 1.
     And,
     /// The arrays are joined, and truncated to this many elements.
@@ -104,6 +108,8 @@ impl ScatterGather {
             Id::KvList => (matching(), Merge::Page(Listing::parse(call.args))),
             Id::Flushdb => (matching(), Merge::First),
             Id::Flushall => (all().collect(), Merge::First),
+            Id::FtList => (all().collect(), Merge::Union),
+            Id::FtDropindex | Id::FtInfo | Id::FtSearch => (all().collect(), Merge::Index),
             // These commands also go to the root group, which runs scripts without keys and stores
             // the state of an import.
             Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => {
@@ -163,6 +169,7 @@ impl ScatterGather {
             }
         }
         let answer = match self.failure(kind, &answers) {
+            _ if matches!(self.merge, Merge::Index) => search::merge(kind, answers),
             Some(failure) => {
                 root.free(Box::new(answers));
                 failure
@@ -217,7 +224,8 @@ impl Merge {
         let lists =
             |replies: Vec<Reply>| replies.into_iter().map(into_array).collect::<Option<Vec<_>>>();
         Some(match self {
-            Self::First => replies.into_iter().next()?,
+            Self::First | Self::Index => replies.into_iter().next()?,
+            Self::Union => search::union(replies)?,
             Self::Sum => Reply::Int(replies.iter().map(as_integer).sum::<Option<_>>()?),
             Self::And => {
                 let lower = |(one, other)| if one == Reply::Int(0) { one } else { other };

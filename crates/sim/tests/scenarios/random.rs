@@ -14,6 +14,7 @@ mod model;
 mod namespaces;
 mod operator;
 mod promises;
+mod search;
 mod shared_memory;
 
 use std::time::Duration;

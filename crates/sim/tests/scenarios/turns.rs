@@ -86,6 +86,7 @@ const CALLS: &str = "
     IMPORT STATUS
     EVAL LOOP 1 $s; EVAL_RO LOOP 1 $s; EVALSHA 0 0; EVALSHA_RO 0 0; SCRIPT FLUSH
     FUNCTION LOAD REPLACE LIBRARY; FCALL loop 1 $s; FCALL_RO loop 1 $s; FUNCTION LIST WITHCODE
+    FT.CREATE i SCHEMA g TAG; FT.SEARCH i *; FT.INFO i; FT._LIST; FT.DROPINDEX i DD
     FLUSHDB; FLUSHALL
 
     VKV.RANGE $v PREFIX LIMIT 1 SORTBY MOD DESC; VKV.PUT $v x; VKV.CHANGES $v PREFIX FROM 2
@@ -250,6 +251,10 @@ impl Data {
         kinds.iter().for_each(|kind| self.restore(*kind, size));
         if call.starts_with("KEYS") || call.starts_with("SCAN") || call.starts_with("FLUSH") {
             self.restore('k', LARGE);
+        }
+        if call.starts_with("FT.") {
+            self.restore('k', LARGE);
+            self.send(&[words("FT.CREATE i SCHEMA g TAG")]);
         }
         // RENAME does not move versioned keys.
         let prefix = if way == Way::BehindARename && kinds != ['v'] { "renamed:" } else { "" };

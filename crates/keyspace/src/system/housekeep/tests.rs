@@ -41,7 +41,12 @@ impl View for Rotten {
 #[test]
 fn damage_that_a_rehearsal_meets_is_told_to_who_would_hold_what_it_has_read() {
     let mut play = Play::default();
-    let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(1, 10, 10);
+    let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(
+        1,
+        10,
+        10,
+        crate::Indexing::default(),
+    );
     let told = play.keyspace.hold(fetched);
     assert!(matches!(&told, Err(EngineError::Damage(what)) if what == "rotten"), "{told:?}");
 }

@@ -46,7 +46,14 @@ fn entry() -> Committed {
     bytes.extend([part(&["SET k 1"]), part(&["INCR k"])].concat());
     entry::put_origin(&mut bytes, NodeId(2), 7, 2);
     bytes.extend([part(&["INCR k"]), part(&["APPEND k !"])].concat());
-    entry::put_housekeep(&mut bytes, 16, 16);
+    entry::put_housekeep(
+        &mut bytes,
+        entry::CleanupBatch {
+            expire_max: 16,
+            clear_max: 16,
+            indexing: quorate_keyspace::Indexing::default(),
+        },
+    );
     entry::seal(&mut bytes, 1_000, 7);
     Committed { index: Index(1), term: Term(1), body: Body::Normal(bytes.into()) }
 }

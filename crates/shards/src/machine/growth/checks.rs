@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_api::namespace::NAMESPACES_FORMAT;
+use quorate_api::namespace::{NAMESPACES_FORMAT, NamespaceId, Namespaces};
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_env::Env;
@@ -11,7 +11,7 @@ use quorate_node::Node;
 use quorate_node::shards::Layout;
 
 use super::capacity::{Capacity, DESPITE_EVICTION, evicts_listed_keys};
-use super::{IMPORTING, SWITCHING, is_importing};
+use super::{IMPORTING, SWITCHING, is_importing, target};
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
@@ -45,6 +45,9 @@ impl Checks<'_> {
                 return Ok(Some(why));
             }
             self.check_shard_formats(overview).await?;
+        }
+        if let Some(why) = self.index_conflict(overview, target::final_namespaces(next)).await? {
+            return Ok(Some(why));
         }
         let is_first = next.map.count() == 0 && !super::is_splitting(next);
         let mut overview = overview.clone();
@@ -104,6 +107,10 @@ impl Checks<'_> {
         if is_importing(self.root).await? {
             return Ok(Some(IMPORTING.to_owned()));
         }
+        let spread = next.map.namespaces().with_spread(NamespaceId::DEFAULT);
+        if let Some(why) = self.index_conflict(overview, spread).await? {
+            return Ok(Some(why));
+        }
         let shortfall = |capacity: Capacity| capacity.machines_for_child(plan.parent).err();
         if !evicts_listed_keys(overview)
             || shortfall(Capacity::without_eviction(overview)).is_none()
@@ -113,6 +120,28 @@ impl Checks<'_> {
         let kept = self.kept_bytes(overview).await?;
         let why = shortfall(Capacity::with_sizes(overview, &kept));
         Ok(why.map(|why| format!("{DESPITE_EVICTION}, {why}")))
+    }
+
+    /// Returns the reason against the namespaces `next`, if they would divide a search index.
+    async fn index_conflict(
+        &self,
+        overview: &ClusterOverview,
+        next: Namespaces,
+    ) -> Result<Option<String>, Error> {
+        let current = overview.layout.map.namespaces();
+        for owner in overview.layout.map.owners() {
+            let own = owner.namespace;
+            let is_divided = next.is_spread(own) || next.overlapping(current, own).len() > 1;
+            // An index in a spread namespace is within one hash slot.
+            if is_divided && !current.is_spread(own) {
+                let request = ShardRequest::IndexConflict(next.clone());
+                let why = self.machine()?.request_first_piece(owner.shard, request).await?;
+                if !why.is_empty() {
+                    return Ok(Some(String::from_utf8_lossy(&why).into_owned()));
+                }
+            }
+        }
+        Ok(self.root.index_conflict(&next))
     }
 
     fn machine(&self) -> Result<&Machine, Error> {

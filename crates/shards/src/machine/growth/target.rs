@@ -36,6 +36,22 @@ pub(super) fn plan_creation(map: &ShardMap, prefixes: &[Prefix]) -> Result<Optio
     }
 }
 
+/// Returns the namespaces that the cluster has once it reaches the target of `layout`.
+pub(super) fn final_namespaces(layout: &Layout) -> Namespaces {
+    let mut map = ShardMap::clone(&layout.map);
+    while let Ok(Some(plan)) = plan_creation(&map, &layout.wanted_prefixes)
+        && let Some(next) = map.after(&plan)
+    {
+        map = next;
+    }
+    match map.namespaces().find(&layout.wanted_prefixes) {
+        Some(namespace) if map.count() < layout.wanted_shards => {
+            map.namespaces().with_spread(namespace)
+        }
+        _ => Namespaces::clone(map.namespaces()),
+    }
+}
+
 /// Returns true unless the operation in progress concerns a namespace with prefixes.
 pub(super) fn is_for_default(layout: &Layout) -> bool {
     // A cancellation clears `wanted_prefixes`, but its split can still complete.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::backup::{Export, Target};
 use quorate_api::log::{Command, Entry, Excerpt};
+use quorate_api::namespace::Namespaces;
 use quorate_api::{AdminReply, AdminRequest, Error};
 use quorate_env::Mono;
 use quorate_node::shards::links::{
@@ -27,6 +28,7 @@ const KEY_EVENTS: u8 = 5;
 const MEDIAN: u8 = 9;
 const PART: u8 = 6;
 const KEPT_BYTES: u8 = 10;
+const INDEX_CONFLICT: u8 = 11;
 
 const PIECE: u8 = 1;
 const END: u8 = 2;
@@ -54,6 +56,11 @@ impl ShardRequest {
             }
             Self::Admin(ref request) => [&[ADMIN][..], &encode_request(request)].concat(),
             Self::KeptBytes => vec![KEPT_BYTES],
+            Self::IndexConflict(ref namespaces) => {
+                let mut out = vec![INDEX_CONFLICT];
+                put_bytes(&mut out, &namespaces.encode());
+                out
+            }
             Self::Median(ref slots) => {
                 let mut out = vec![MEDIAN];
                 put_bytes(&mut out, slots.to_string().as_bytes());
@@ -95,6 +102,9 @@ impl ShardRequest {
                 limit: reader.varint()?,
             }),
             KEPT_BYTES => Self::KeptBytes,
+            INDEX_CONFLICT => {
+                Self::IndexConflict(Namespaces::decode(&reader.bytes()?).ok_or(DecodeError::Range)?)
+            }
             MEDIAN => Self::Median(reader.text()?.parse().map_err(|_| DecodeError::Range)?),
             PART => Self::Part(PartRequest {
                 slots: read_size(reader)?,
@@ -249,8 +259,12 @@ mod tests {
         assert_eq!(ShardRequest::Admin(wait.clone()).encode(at(0)), b"\x03\x07\x02\xe8\x07");
         let log = AdminRequest::ListLog { before: 5, limit: 3 };
         let admin = [wait, log, AdminRequest::KillScript, AdminRequest::ClusterStatus];
-        let others =
-            [events(None), ShardRequest::KeptBytes, ShardRequest::Median("1-5,9".parse().unwrap())];
+        let others = [
+            events(None),
+            ShardRequest::KeptBytes,
+            ShardRequest::IndexConflict(Namespaces::whole()),
+            ShardRequest::Median("1-5,9".parse().unwrap()),
+        ];
         for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }

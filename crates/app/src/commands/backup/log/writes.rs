@@ -72,6 +72,9 @@ impl Written<'_> {
                 let prefix = glob::literal_prefix(pattern);
                 range.contains(prefix) || range.key.starts_with(prefix)
             }
+            None if self.spec.id == Id::FtDropindex => {
+                self.logged.args.at(2).eq_ignore_ascii_case(b"DD")
+            }
             None => {
                 matches!(self.spec.id, Id::Flushall | Id::Flushdb | Id::Swapdb)
                     || self.keys().any(|key| glob::matches(pattern, key))
@@ -84,8 +87,8 @@ impl Written<'_> {
             Id::Flushall | Id::Flushdb | Id::Swapdb | Id::AclDelete | Id::FunctionDelete => {
                 1..usize::MAX
             }
-            Id::AclPut | Id::VkvCompact => 1..2,
-            Id::VkvLease | Id::VkvLeaseKeep => 1..3,
+            Id::AclPut | Id::VkvCompact | Id::FtCreate => 1..2,
+            Id::VkvLease | Id::VkvLeaseKeep | Id::FtDropindex => 1..3,
             Id::AclRoles => 2..4,
             _ => 0..0,
         };

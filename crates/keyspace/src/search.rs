@@ -1,0 +1,74 @@
+//! Implements the search commands, and maintains the postings of their indexes
+//! (`docs/decisions/0090`).
+//!
+//! A search tests each candidate against its current value. The candidates are the keys in the
+//! query's postings, plus the queued keys whose postings are outdated. Background indexing
+//! therefore affects the speed of a search, but never its result.
+
+mod candidates;
+mod content;
+mod document;
+mod indexing;
+mod info;
+mod listing;
+mod manage;
+mod query;
+#[cfg(test)]
+mod tests;
+
+use quorate_api::search::Request;
+use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
+
+pub use self::indexing::Indexing;
+pub(crate) use self::indexing::update;
+use crate::context::applying::Applying;
+use crate::context::reading::Reading;
+use crate::context::stop::Outcome;
+use crate::layout::search_index::{INDEXED_DB, Index, Indexes, Schema};
+
+/// Parsing a byte of a query costs as much as this many steps of pattern matching.
+const PARSE_STEPS: usize = 4;
+
+pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+    match id {
+        Id::FtCreate => Some(manage::create(on, args)),
+        Id::FtDropindex => Some(manage::drop_index(on, &Request::parse(args))),
+        _ => None,
+    }
+}
+
+pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+    // Charging first moves the parsing of a large query to a worker thread.
+    if let Err(error) = on.budgeted.spend_steps(PARSE_STEPS * (args.len() + args.payload_bytes())) {
+        return Some(Err(error.into()));
+    }
+    let request = Request::parse(args);
+    match id {
+        Id::FtSearch => Some(query::search(on, &request)),
+        Id::FtInfo => Some(info::info(on, &request)),
+        Id::FtList => Some(info::list(on, &request)),
+        _ => None,
+    }
+}
+
+/// Returns the index that the request's first argument names. Fails if the user lacks permission.
+fn find<'a>(
+    indexes: &'a Indexes,
+    db: u8,
+    request: &Request<'_>,
+) -> Result<Option<&'a Index>, Reply> {
+    let name = request.arguments.first().copied();
+    let index = indexes.own().find(|index| Some(index.schema.name.as_slice()) == name);
+    let Some(index) = index.filter(|_| db == INDEXED_DB) else { return Ok(None) };
+    authorize(request, &index.schema)?;
+    Ok(Some(index))
+}
+
+fn authorize(request: &Request<'_>, schema: &Schema) -> Result<(), Reply> {
+    if request.permits(&schema.prefixes) {
+        return Ok(());
+    }
+    let text = "No permissions to access all keys of the index; the user needs a pattern such as \
+                ~prefix* for each of its prefixes";
+    Err(Reply::error(ErrorCode::NoPerm, text))
+}

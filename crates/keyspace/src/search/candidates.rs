@@ -1,0 +1,170 @@
+//! Enumerates the keys that a search must test: from the postings and the queue, or by a scan.
+
+use std::ops::ControlFlow;
+
+use quorate_engine::{EngineError, Reader};
+use quorate_search::Plan;
+
+use crate::layout::record::Record;
+use crate::layout::search_index::{OVERSIZED_TERM, Schema, State, term};
+use crate::layout::space::{self, KeyBuf};
+
+/// The memory for one list of candidates. A search with more candidates scans instead.
+const BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The memory for the first attempt to read the postings of a query.
+const BYTES_MIN: usize = 2 * 1024;
+/// The memory of a candidate in addition to its key.
+const OVERHEAD_BYTES: usize = 48;
+/// A batch of a scan ends at this many records or bytes.
+const BATCH_RECORDS: usize = 64;
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// Keys with their records, in key order.
+pub(super) type Batch = Vec<(Vec<u8>, Record<'static>)>;
+
+/// Returns the next records under the schema's prefixes from the key `start` on, including expired
+/// records and records of other types. The batch is empty only at the end.
+pub(super) fn scan_from(
+    reader: &dyn Reader,
+    physical: u32,
+    schema: &Schema,
+    start: &[u8],
+) -> Result<Batch, EngineError> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    let is_passed = |prefix: &&Vec<u8>| prefix.as_slice() < start && !start.starts_with(prefix);
+    for prefix in schema.prefixes.iter().skip_while(is_passed) {
+        let from = space::meta(physical, start.max(prefix));
+        reader.visit(
+            from.as_slice(),
+            &space::meta(physical, prefix).end(),
+            &mut |meta, value| {
+                bytes += meta.len() + value.len();
+                batch.push(space::user_key_of_meta(meta).and_then(|key| {
+                    Ok((key.to_vec(), Record::decode(value.lend())?.into_owned()))
+                }));
+                continue_if(batch.len() < BATCH_RECORDS && bytes < BATCH_BYTES)
+            },
+        )?;
+        if !batch.is_empty() {
+            break;
+        }
+    }
+    batch.into_iter().collect()
+}
+
+/// Returns the smallest key that is greater than `key`.
+pub(super) fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
+/// Returns distinct keys that include all matches of `plan`, or `None` if the search must scan.
+pub(super) fn of_plan(
+    reader: &dyn Reader,
+    state: &State,
+    plan: &Plan,
+) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
+    if *plan == Plan::Scan || state.scan_cursor.is_some() {
+        return Ok(None);
+    }
+    // No statistics tell which operand of an intersection is the most selective. With a growing
+    // limit, the work for each operand is proportional to the size of the smallest operand.
+    let mut list = List { reader, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MIN };
+    while !list.add_plan(plan)? {
+        if list.bytes_max >= BYTES_MAX {
+            return Ok(None);
+        }
+        list = List { keys: Vec::new(), bytes: 0, bytes_max: 4 * list.bytes_max, ..list };
+    }
+    list.bytes_max = BYTES_MAX;
+    let oversized = state.posting_key(OVERSIZED_TERM, b"");
+    let fits = list.add_postings(&oversized, &oversized.end())? && list.add_queue()?;
+    Ok(fits.then(|| list.into_distinct()))
+}
+
+/// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
+pub(super) fn queued(
+    reader: &dyn Reader,
+    state: &State,
+) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
+    let mut list = List { reader, state, keys: Vec::new(), bytes: 0, bytes_max: BYTES_MAX };
+    Ok(list.add_queue()?.then(|| list.into_distinct()))
+}
+
+/// A list of candidates. Each method that adds keys returns false if the keys exceed `bytes_max`.
+struct List<'a> {
+    reader: &'a dyn Reader,
+    state: &'a State,
+    keys: Vec<Vec<u8>>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl List<'_> {
+    fn add_plan(&mut self, plan: &Plan) -> Result<bool, EngineError> {
+        match plan {
+            Plan::Scan => Ok(false),
+            Plan::Terms { field, range } => {
+                let start = self.state.posting_key(&term(*field, &range.start), b"");
+                let end = self.state.posting_key(&term(*field, &range.end), b"");
+                self.add_postings(&start, end.as_slice())
+            }
+            Plan::Union(operands) => {
+                for operand in operands {
+                    if !self.add_plan(operand)? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+            Plan::Intersection(operands) => {
+                let (count, bytes) = (self.keys.len(), self.bytes);
+                for operand in operands {
+                    if self.add_plan(operand)? {
+                        return Ok(true);
+                    }
+                    self.keys.truncate(count);
+                    self.bytes = bytes;
+                }
+                Ok(false)
+            }
+        }
+    }
+
+    fn add_postings(&mut self, start: &KeyBuf, end: &[u8]) -> Result<bool, EngineError> {
+        self.add_range(start, end, self.state.posting_key(b"", b"").as_slice().len())
+    }
+
+    fn add_queue(&mut self) -> Result<bool, EngineError> {
+        let start = self.state.queue_key(self.state.generation, &self.state.queue_cursor);
+        let end = self.state.queue_key(self.state.generation + 2, b"");
+        Ok(!self.state.has_queue || self.add_range(&start, end.as_slice(), end.as_slice().len())?)
+    }
+
+    /// Adds records in which the key follows `header_bytes` and, in a posting, the term.
+    fn add_range(
+        &mut self,
+        start: &KeyBuf,
+        end: &[u8],
+        header_bytes: usize,
+    ) -> Result<bool, EngineError> {
+        self.reader.visit(start.as_slice(), end, &mut |record, value| {
+            let term_bytes = value.first().copied().map_or(0, usize::from);
+            let (_, key) = record.split_at(header_bytes + term_bytes);
+            self.keys.push(key.to_vec());
+            self.bytes += OVERHEAD_BYTES + key.len();
+            continue_if(self.bytes <= self.bytes_max)
+        })?;
+        Ok(self.bytes <= self.bytes_max)
+    }
+
+    fn into_distinct(mut self) -> Vec<Vec<u8>> {
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        self.keys
+    }
+}

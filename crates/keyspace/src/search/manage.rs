@@ -1,0 +1,135 @@
+//! Implements FT.CREATE and FT.DROPINDEX.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::limits::{
+    DROPPED_KEYS_MAX, INDEX_DEFINITION_BYTES_MAX, INDEXES_MAX, INDEXES_PER_KEY_MAX,
+};
+use quorate_api::search::{Request, declared_prefixes, index_exists, unknown_index};
+use quorate_api::{Args, Reply};
+
+use super::listing::Listing;
+use super::{authorize, candidates, find};
+use crate::context::applying::Applying;
+use crate::context::stop::{Outcome, Stop};
+use crate::layout::codec::put_slice;
+use crate::layout::search_index::{INDEXED_DB, Index, Schema, State};
+use crate::layout::system_space;
+
+/// A key counts once more towards [`DROPPED_KEYS_MAX`] for each multiple of this length.
+const DROPPED_KEY_BYTES: usize = 256;
+
+/// FT.CREATE index [option ...] SCHEMA field [field ...].
+pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let request = Request::parse(args);
+    let (name, arguments) = request.arguments.split_first().ok_or_else(Reply::syntax)?;
+    if on.db != INDEXED_DB {
+        return Ok(Reply::err("Cannot create index on db != 0; store the documents in database 0"));
+    }
+    let bytes: usize = request.arguments.iter().map(|argument| argument.len().max(1)).sum();
+    if bytes > INDEX_DEFINITION_BYTES_MAX {
+        return Ok(Reply::err(format!(
+            "the definition exceeds the maximum of {INDEX_DEFINITION_BYTES_MAX} bytes; use fewer \
+             or shorter fields and prefixes"
+        )));
+    }
+    let schema = Schema::parse(name, arguments).map_err(Reply::err)?;
+    debug_assert_eq!(schema.definition.prefixes(), declared_prefixes(args), "routing agrees");
+    authorize(&request, &schema)?;
+    check_conflicts(on, &schema)?;
+    let mut record = Vec::new();
+    for argument in arguments {
+        put_slice(&mut record, argument);
+    }
+    on.store.put(system_space::index_schema_key(name).as_slice(), record.into())?;
+    let state = State { object: on.revision, scan_cursor: Some(Bytes::new()), ..State::default() };
+    on.store.put_index(Index { schema: Arc::new(schema), state })?;
+    Ok(Reply::Ok)
+}
+
+fn check_conflicts(on: &Applying<'_>, schema: &Schema) -> Result<(), Reply> {
+    let indexes = on.store.indexes().all();
+    let same_name = indexes.iter().find(|index| index.schema.name == schema.name);
+    if same_name.is_some_and(|index| !index.state.is_foreign) {
+        return Err(index_exists());
+    }
+    if indexes.len() >= INDEXES_MAX {
+        return Err(Reply::err(format!(
+            "there can be at most {INDEXES_MAX} indexes; drop an index with FT.DROPINDEX"
+        )));
+    }
+    if overlaps_too_often(indexes, schema) {
+        return Err(Reply::err(format!(
+            "at most {INDEXES_PER_KEY_MAX} indexes can cover the same key; use a more specific \
+             PREFIX, or drop an index"
+        )));
+    }
+    let split = on.store.system.databases.get().counts.as_deref();
+    let is_divided = split.is_some_and(|it| !it.parts.iter().any(|part| schema.is_within(part)));
+    if is_divided || same_name.is_some() {
+        return Err(Reply::err(
+            "the index conflicts with a shard split that is in progress; retry after the split",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns whether some key would be covered by too many indexes, including the `new` index.
+fn overlaps_too_often(indexes: &[Index], new: &Schema) -> bool {
+    let existing = indexes.iter().flat_map(|index| &index.schema.prefixes);
+    let mut prefixes = Vec::from_iter(existing.chain(&new.prefixes));
+    prefixes.sort();
+    let mut nested: Vec<&[u8]> = Vec::new();
+    prefixes.into_iter().any(|prefix| {
+        nested.retain(|outer| prefix.starts_with(outer));
+        nested.push(prefix);
+        nested.len() > INDEXES_PER_KEY_MAX
+    })
+}
+
+/// FT.DROPINDEX index \[DD\].
+pub(super) fn drop_index(on: &mut Applying<'_>, request: &Request<'_>) -> Outcome {
+    let schema =
+        Arc::clone(&find(on.store.indexes(), on.db, request)?.ok_or_else(unknown_index)?.schema);
+    let keys = match request.arguments.as_slice() {
+        // Some versions of redis-py send an empty argument to keep the documents.
+        [_] | [_, b""] => Vec::new(),
+        [_, option] if option.eq_ignore_ascii_case(b"DD") => documents(on, &schema)?,
+        _ => return Ok(Reply::err("syntax error; the only option of FT.DROPINDEX is DD")),
+    };
+    on.store.drop_indexes(&|index| index.schema.name == schema.name)?;
+    for key in keys {
+        let place = on.place(&key);
+        if let Some(old) = on.find_brief(&place)? {
+            on.remove(&place, &old)?;
+        }
+    }
+    Ok(Reply::Ok)
+}
+
+/// Returns the keys of the valid documents. As in Redis, DD keeps all other keys.
+fn documents(on: &Applying<'_>, schema: &Schema) -> Result<Vec<Vec<u8>>, Stop> {
+    let physical = on.store.system.databases.get().row(INDEXED_DB).physical;
+    let engine = on.store.engine();
+    let mut keys = Vec::new();
+    let mut start = Vec::new();
+    let mut visited = 0;
+    while visited <= DROPPED_KEYS_MAX {
+        let batch = candidates::scan_from(engine, physical, schema, &start)?;
+        let Some((last, _)) = batch.last() else { return Ok(keys) };
+        start = candidates::successor(last);
+        for (key, record) in batch {
+            visited += 1 + key.len() / DROPPED_KEY_BYTES;
+            if record.kind() == schema.kind() {
+                let (listing, records) = Listing::compute(engine, schema, &key, &record)?;
+                on.store.meter().spend(records)?;
+                keys.extend(listing.is_valid.then_some(key));
+            }
+        }
+    }
+    Err(Stop::Answer(Reply::err(format!(
+        "DD supports at most {DROPPED_KEYS_MAX} keys under the prefixes of the index; drop the \
+         index without DD, and delete the keys with SCAN and UNLINK"
+    ))))
+}
