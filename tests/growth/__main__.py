@@ -7,13 +7,14 @@ import sys
 
 from kit import Dead, Failed
 
-from . import applications, journey, waits
+from . import applications, documents, journey, waits
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/growth/run", description=__doc__)
     parser.add_argument("--kills", action="store_true", help="kill -9 a node and the waiting command at each step")
-    parser.add_argument("--applications", action="store_true", help="instead, give real job queues and caches their own shards")
+    parser.add_argument("--applications", action="store_true", help="instead, give real job queues and caches their own shards; includes --documents")
+    parser.add_argument("--documents", action="store_true", help="instead, run programs that use JSON and search; with --kills, a LangGraph agent")
     parser.add_argument("--waits", action="store_true", help="measure the longest wait of a command in splits and moves")
     parser.add_argument("--rate", type=int, default=30_000, help="with --waits: at most so many writes a second")
     parser.add_argument("--engine", choices=["memory", "disk"], default="memory")
@@ -21,18 +22,23 @@ def main() -> int:
     options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
     if not os.access(binary, os.X_OK):
         parser.error(f"{binary} is missing: run cargo build --release")
-    if options.waits and (options.kills or options.applications):
-        parser.error("--waits can't be combined with --kills or --applications")
+    if options.waits and (options.kills or options.applications or options.documents):
+        parser.error("--waits can't be combined with --kills, --applications or --documents")
     mode = f"--waits --rate {options.rate}" if options.waits else f"{'--kills ' * options.kills}--seed {options.seed}"
     if options.applications:
         mode = "--applications" + " --kills" * options.kills
+    elif options.documents:
+        mode = "--documents" + " --kills" * options.kills
     line = f"tests/growth/run {mode} --engine {options.engine}"
     print(line)
     try:
         if options.waits:
             faults = waits.measure(binary, options.engine, options.rate)
         elif options.applications:
-            faults = applications.separate(binary, options.engine, options.kills)
+            faults = documents.check(binary, options.engine, options.kills)
+            faults += applications.separate(binary, options.engine, options.kills)
+        elif options.documents:
+            faults = documents.check(binary, options.engine, options.kills)
         else:
             faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
     except (Dead, Failed) as failure:
