@@ -80,6 +80,24 @@ DOCUMENT_WORK = limit("document-work", "67,108,864", ONLY_RESP, "", row("work of
 DOCUMENT_MSET = limit("document-mset", "64 MiB", ONLY_RESP, "JSON_MSET_BYTES_MAX", row("total size of the documents that one `JSON.MSET` writes"))
 DOCUMENT_RESP = limit("document-resp", "30", COMMANDS, "JSON_RESP_DEPTH_MAX", row("levels of arrays and objects that `JSON.RESP` returns"))
 
+# Search
+
+INDEXES = limit("indexes", "128", COMMANDS, "INDEXES_MAX", row("search indexes per Raft group"))
+INDEXES_PER_KEY = limit("indexes-per-key", "8", COMMANDS, "INDEXES_PER_KEY_MAX", row("search indexes per Raft group"))
+INDEX_BYTES = limit("index-bytes", "32 KiB", COMMANDS, "INDEX_DEFINITION_BYTES_MAX", row("index definition"))
+INDEX_FIELDS = limit("index-fields", "1,024", COMMANDS, "", row("index definition"))
+INDEX_DIMENSION = limit("index-dimension", "32,768", COMMANDS, "", row("index definition"))
+SEARCH_LIST = limit("search-list", "1,024", COMMANDS, "", row("arguments of `PREFIX`, `STOPWORDS`, `RETURN` or `PARAMS` in a search command"))
+SEARCH_ARGUMENTS = limit("search-arguments", "1 MiB", COMMANDS, "", row("total size of the query and options of `FT.SEARCH`"))
+QUERY_BYTES = limit("query-bytes", "512 KiB", COMMANDS, "", row("search query"))
+QUERY_ITEMS = limit("query-items", "16,384", COMMANDS, "", row("search query"))
+QUERY_DEPTH = limit("query-depth", "128", COMMANDS, "", row("search query"))
+SEARCH_ROWS = limit("search-rows", "1,000,000", COMMANDS, "", row("search results"))
+SEARCH_SORTED = limit("search-sorted", "64 MiB", ONLY_RESP, "", row("search results"))
+SEARCH_WORK = limit("search-work", "33,554,432", ONLY_RESP, "SEARCH_RECORDS_MAX", row("work of one search", "256"))
+SEARCH_TIMEOUT = limit("search-timeout", "8,192", COMMANDS, "", row("work of one search"))
+DROPPED_KEYS = limit("dropped-keys", "1,000,000", ONLY_RESP, "DROPPED_KEYS_MAX", row("keys under the prefixes of `FT.DROPINDEX` with `DD`", "256"))
+
 # Versioned keys
 
 TXN_ROW, CALLS_ROW = "transaction on versioned keys", "concurrent etcd calls per connection"
