@@ -1,0 +1,69 @@
+//! Fuzzes index definitions and queries. A document that matches must be a candidate of the plan.
+//!
+//! The input has one line with the arguments of FT.CREATE, one with those of FT.SEARCH, and one per
+//! hash with its values in schema order. Tabs separate the arguments and the values.
+#![no_main]
+
+use std::collections::BTreeSet;
+
+use libfuzzer_sys::fuzz_target;
+use quorate_search::{
+    Collector, Definition, Document, Error, Field, Plan, Search, Term, Terms, Value, Values, Work,
+    terms,
+};
+
+/// The work per document. A small budget keeps each run short.
+const RECORDS_MAX: u64 = 256;
+
+struct Hash<'a>(Vec<&'a [u8]>);
+
+impl Document for Hash<'_> {
+    fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
+        let value: Option<&[u8]> = self.0.get(field.position).copied();
+        Ok(Box::new(value.map(Value::Bytes).into_iter()))
+    }
+}
+
+fn split(line: &[u8]) -> Vec<&[u8]> {
+    line.split(|byte| *byte == b'\t').collect()
+}
+
+fn is_candidate(plan: &Plan, terms: &BTreeSet<Term>) -> bool {
+    match plan {
+        Plan::Scan => true,
+        Plan::Terms { field, range } => {
+            terms.iter().any(|term| term.field == *field && range.contains(&term.bytes))
+        }
+        Plan::Intersection(plans) => plans.iter().all(|plan| is_candidate(plan, terms)),
+        Plan::Union(plans) => plans.iter().any(|plan| is_candidate(plan, terms)),
+    }
+}
+
+fn run(input: &[u8]) -> Result<(), Error> {
+    let mut lines = input.split(|byte| *byte == b'\n').map(split);
+    let definition = Definition::parse(&lines.next().unwrap_or_default())?;
+    let search = Search::parse(&definition, &lines.next().unwrap_or_default())?;
+    let plan = search.plan();
+    let mut collector = Collector::new(&search);
+    let mut matches = 0;
+    for (number, values) in lines.enumerate() {
+        let hash = Hash(values);
+        let mut work = Work::new(RECORDS_MAX);
+        let posted = terms(&definition, &hash, &mut work)?;
+        if collector.offer(&number.to_be_bytes(), &hash, &mut work)? {
+            matches += 1;
+            if let Terms::Listed(listed) = posted {
+                assert!(is_candidate(&plan, &listed), "{plan:?} misses {listed:?}");
+            }
+        }
+    }
+    let results = collector.finish();
+    assert!(results.rows.len() <= results.total && results.total <= matches);
+    Ok(())
+}
+
+fuzz_target!(|input: &[u8]| {
+    if let Err(error) = run(input) {
+        assert!(!error.to_string().contains(['\r', '\n']), "an error reply is one line: {error}");
+    }
+});
