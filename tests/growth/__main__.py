@@ -7,7 +7,7 @@ import sys
 
 from kit import Dead, Failed
 
-from . import applications, documents, journey, waits
+from . import applications, documents, journey, search, waits
 
 
 def main() -> int:
@@ -34,11 +34,12 @@ def main() -> int:
     try:
         if options.waits:
             faults = waits.measure(binary, options.engine, options.rate)
-        elif options.applications:
+        elif options.applications or options.documents:
             faults = documents.check(binary, options.engine, options.kills)
-            faults += applications.separate(binary, options.engine, options.kills)
-        elif options.documents:
-            faults = documents.check(binary, options.engine, options.kills)
+            if not options.kills:
+                faults += search.check(binary, options.engine)
+            if options.applications:
+                faults += applications.separate(binary, options.engine, options.kills)
         else:
             faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
     except (Dead, Failed) as failure:
