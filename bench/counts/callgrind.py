@@ -47,21 +47,22 @@ class Node:
 
 
 @contextmanager
-def running(binary: str, work: Path, *flags: str, slowdown: int) -> Iterator[Node]:
-    """A new node whose clock is `slowdown` times slower than real time. Instrumentation is off, so that a warm-up is fast."""
+def running(binary: str, work: Path, *flags: str, slowdown: int, data: Path | None = None, ready_seconds: int = DEADLINE_SECONDS) -> Iterator[Node]:
+    """A node, new or restarted from `data`, whose clock is `slowdown` times slower than real time. Instrumentation is off for a fast warm-up."""
     folder, port = Path(tempfile.mkdtemp(dir=work)), kit.port()
+    data = data or folder / "data"
     sources, compile_ = Path(__file__).parent, ["cc", "-O1", "-Wall", "-Wextra", "-Werror"]
     subprocess.run([*compile_, f"-DFACTOR={slowdown}", "-shared", "-fPIC", f"{sources}/slow.c", "-o", f"{folder}/slow.so"], check=True)
     subprocess.run([*compile_, f"{sources}/start.c", "-o", f"{folder}/start"], check=True)
     valgrind = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--trace-children=yes", "--separate-threads=yes",
                 f"--callgrind-out-file={folder}/counts", f"--vgdb-prefix={folder}/pipe"]
-    serve = ["serve", "--id=n1", f"--listen=127.0.0.1:{port}", f"--data-dir={folder}/data", "--bootstrap=true", "--log-level=error", *flags]
+    serve = ["serve", "--id=n1", f"--listen=127.0.0.1:{port}", f"--data-dir={data}", "--bootstrap=true", "--log-level=error", *flags]
     # jemalloc's thread takes its deadlines from the slow clock and waits by the real one, so it would spin.
     variables = dict(os.environ, LD_PRELOAD=f"{folder}/slow.so", _RJEM_MALLOC_CONF="background_thread:false")
     with subprocess.Popen([f"{folder}/start", *valgrind, binary, *serve], env=variables) as process:
         try:
             node = Node(process, port, folder)
-            kit.until("the node is ready", node.is_ready, DEADLINE_SECONDS)
+            kit.until("the node is ready", node.is_ready, ready_seconds)
             yield node
         finally:
             process.kill()
