@@ -150,7 +150,10 @@ impl<'a, 'q> Parser<'a, 'q> {
         let clause = match self.scanner.peek() {
             Some(b'(') => self.group(),
             Some(b'-') if number_bytes(self.scanner.rest) == 0 => self.negation(),
-            Some(b'@') if self.scope.is_none() => self.field_clause(),
+            Some(b'@') if self.scope.is_none() => {
+                self.scanner.skips_apostrophes = false;
+                self.field_clause()
+            }
             Some(b'"') => self.phrase(),
             Some(b'%') => Err(Error::unsupported("fuzzy matching (%)", "use a word or a prefix")),
             Some(b'~') => Err(Error::unsupported("an optional clause (~)", "remove the clause")),

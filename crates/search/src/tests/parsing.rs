@@ -94,6 +94,13 @@ fn unsupported_searches_are_refused_by_name() {
 }
 
 #[test]
+fn an_apostrophe_in_a_tag_is_refused_after_a_text_clause() {
+    let definition = define(SCHEMA).unwrap();
+    let error = parse(&definition, "@t:x the y @g:{b'c}", "").unwrap_err();
+    assert_error(&error, ErrorKind::Invalid, "Syntax error");
+}
+
+#[test]
 fn a_query_that_depends_on_the_dialect_requires_dialect_2() {
     let definition = define(SCHEMA).unwrap();
     let queries = r#"-x y;-x|y;@t:x|y;@t:(x) y;@g:{x}|@g:{y};"x-y";"x the";"1.5";@g:{x the y};$v;
