@@ -48,6 +48,7 @@ mod report;
 mod rewrite;
 mod routes;
 mod scan;
+mod search_indexes;
 mod servers;
 mod sink;
 mod sketch;

@@ -10,6 +10,7 @@ use quorate_client::redis::connection::{Connection, Endpoint, items, text};
 use quorate_resp::Value;
 
 use super::options::Options;
+use super::search_indexes;
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
@@ -101,6 +102,7 @@ impl Servers {
                 "the source's clients have used commands that Quorate does not support: {names}"
             ));
         }
+        notes.extend(search_indexes::note(&connection.call(&["FT._LIST"])?));
         Ok(notes)
     }
 }

@@ -14,6 +14,7 @@ use quorate_script::portable;
 
 use super::commands::{self, Meaning, is};
 use super::mapping::Selection;
+use super::search_indexes::NOT_COPIED;
 use super::sink::{Pieces, Sink};
 
 /// How many problems are listed.
@@ -192,9 +193,13 @@ impl Sink for Survey {
     fn module(&mut self, name: String) {
         let note = match name.as_str() {
             "scdtype00" | "ft_index0" => {
-                "search indexes are not copied: list them with FT._LIST on \
-                the source, and create them with FT.CREATE"
-                    .to_owned()
+                if self.notes.iter().any(|note| note.starts_with(NOT_COPIED)) {
+                    return;
+                }
+                format!(
+                    "{NOT_COPIED}: list them with FT._LIST on the source, and create them with \
+                     FT.CREATE"
+                )
             }
             _ => format!("the settings of the module {name} are not copied"),
         };
