@@ -206,3 +206,26 @@ impl Filter {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::OwnedArgs;
+
+    use super::*;
+
+    #[test]
+    fn dropping_an_index_matches_any_key_only_if_it_deletes_the_documents() {
+        let filter = Filter { commands: Vec::new(), pattern: Some(b"order:1".to_vec()) };
+        let shown = |line: &str| {
+            let args = OwnedArgs::new(line.split(' ').map(str::as_bytes));
+            let (spec, args) = (command::spec(Id::FtDropindex), args.as_args());
+            let logged = Logged { db: 0, spec, args, within: Within::Nothing, scope: None };
+            let mut shown = String::new();
+            filter.each_match(logged, &mut |write| shown.push_str(&write.shown().to_string()));
+            shown
+        };
+        assert_eq!(shown("FT.DROPINDEX orders DD"), "db 0  FT.DROPINDEX orders DD");
+        assert_eq!(shown("ft.dropindex orders dd"), "db 0  FT.DROPINDEX orders dd");
+        assert_eq!(shown("FT.DROPINDEX orders"), "");
+    }
+}
