@@ -8,7 +8,8 @@
 //! ```
 //!
 //! In dialect 1, a negation or a text field modifier extends over the operands that follow it. The
-//! parser refuses such queries, except for `@field:word word`, which redis-om sends.
+//! parser refuses such queries, except for the forms that redis-om sends: `@field:word word`,
+//! `@field:word|word` and `@field:word -word`.
 
 use std::sync::Arc;
 
@@ -101,7 +102,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         while self.scanner.accept("(") {
             parentheses += 1;
         }
-        if !self.scanner.accept("*") || !self.at_group_end() {
+        if !self.scanner.accept("*") || !self.scanner.at_group_end() {
             self.scanner = start;
             return self.union();
         }
@@ -112,7 +113,7 @@ impl<'a, 'q> Parser<'a, 'q> {
         Ok(Some(Clause::And(Vec::new())))
     }
 
-    fn union(&mut self) -> Parsed<'a> {
+    pub(super) fn union(&mut self) -> Parsed<'a> {
         let mut alternatives = Vec::new();
         let mut operands = Vec::new();
         let mut operand_count = 0;
@@ -122,7 +123,7 @@ impl<'a, 'q> Parser<'a, 'q> {
             has_modifier |= self.scanner.peek() == Some(b'@');
             operands.extend(self.operand()?);
             operand_count += 1;
-            let is_last = self.at_group_end();
+            let is_last = self.scanner.at_group_end();
             if !is_last && !self.scanner.accept("|") {
                 continue;
             }
@@ -184,7 +185,7 @@ impl<'a, 'q> Parser<'a, 'q> {
             return Err(Error::unsupported(feature, "put the word in parentheses"));
         }
         let clause = self.operand()?;
-        if !self.at_group_end() {
+        if !self.scanner.at_group_end() {
             self.require_dialect_2("a negation that is followed by another clause")?;
         }
         self.refuse_ambiguous_operand()?;
@@ -214,10 +215,6 @@ impl<'a, 'q> Parser<'a, 'q> {
             return Err(self.scanner.expected("parentheses around the filter before `=>`"));
         }
         Ok(())
-    }
-
-    pub(super) fn at_group_end(&mut self) -> bool {
-        matches!(self.scanner.peek(), None | Some(b')' | b'='))
     }
 
     /// Reads an adjacent term, or a `$name` whose value is returned.

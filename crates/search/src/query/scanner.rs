@@ -35,6 +35,10 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    pub(super) fn at_group_end(&mut self) -> bool {
+        matches!(self.peek(), None | Some(b')' | b'='))
+    }
+
     fn take(&mut self, bytes: usize) -> &'a [u8] {
         self.rest.split_off(..bytes).unwrap_or_default()
     }

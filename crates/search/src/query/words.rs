@@ -12,6 +12,12 @@ impl<'a> Parser<'a, '_> {
     pub(super) fn scoped(&mut self, fields: Vec<&'a Field>) -> Parsed<'a> {
         self.scope = Some(fields.into());
         self.scanner.skips_apostrophes = self.dialect == Dialect::One;
+        if self.dialect == Dialect::One && is_union_of_words(self.scanner) {
+            let union = self.union()?;
+            self.scope = None;
+            self.scanner.skips_apostrophes = false;
+            return Ok(union);
+        }
         // In dialect 1, the modifier covers consecutive words up to the first stop word.
         let covers_words = self.dialect == Dialect::One && self.at_word();
         let mut operands = Vec::new();
@@ -21,10 +27,11 @@ impl<'a> Parser<'a, '_> {
                 break;
             }
         }
-        let ends_scope = self.at_group_end() || self.scanner.peek() == Some(b'@');
-        // The remaining words and prefixes search all text fields.
+        let ends_scope = self.scanner.at_group_end() || self.scanner.peek() == Some(b'@');
+        // The remaining words and prefixes, or a final negated word, search all text fields.
         let mut ahead = self.scanner;
-        let continues_words = covers_words && ahead.term().is_ok();
+        let continues_words =
+            covers_words && (ahead.term().is_ok() || is_negated_word(self.scanner));
         if !ends_scope && !continues_words {
             self.require_dialect_2("a text field modifier that is followed by another clause")?;
             self.refuse_ambiguous_operand()?;
@@ -118,6 +125,31 @@ impl<'a> Parser<'a, '_> {
         }
         Ok(Some(Clause::Text(Arc::clone(fields), pattern)))
     }
+}
+
+/// Returns whether the rest of the group has the form `word|word...`. In dialect 1, a text field
+/// modifier covers all of these alternatives.
+fn is_union_of_words(mut ahead: Scanner<'_>) -> bool {
+    let mut has_bar = false;
+    while accept_word_or_prefix(&mut ahead) {
+        if !ahead.accept("|") {
+            return has_bar && ahead.at_group_end();
+        }
+        has_bar = true;
+    }
+    false
+}
+
+/// Returns whether the rest of the group has the form `-word`.
+fn is_negated_word(mut ahead: Scanner<'_>) -> bool {
+    ahead.accept("-") && accept_word_or_prefix(&mut ahead) && ahead.at_group_end()
+}
+
+fn accept_word_or_prefix(scanner: &mut Scanner<'_>) -> bool {
+    scanner.peek();
+    let is_word = scanner.term().is_ok();
+    scanner.accept_adjacent("*");
+    is_word
 }
 
 pub(super) fn empty_not_indexed() -> Error {

@@ -103,7 +103,8 @@ fn an_apostrophe_in_a_tag_is_refused_after_a_text_clause() {
 #[test]
 fn a_query_that_depends_on_the_dialect_requires_dialect_2() {
     let definition = define(SCHEMA).unwrap();
-    let queries = r#"-x y;-x|y;@t:x|y;@t:(x) y;@g:{x}|@g:{y};"x-y";"x the";"1.5";@g:{x the y};$v;
+    let queries = r#"-x y;-x|y;@t:(x) y;@g:{x}|@g:{y};"x-y";"x the";"1.5";@g:{x the y};$v;
+        @t:x y|z;@t:x|y z;@t:x-y-z;@t:x -y z;
         @g:{"x"};@n:[1];@n:[1 1e+3];@n:[1 INF];(*);*=>[KNN 1 @v $v];@v:[VECTOR_RANGE 1 $v]"#;
     for query in queries.split(';') {
         let error = parse(&definition, query, "PARAMS 2 v <1>").unwrap_err();
