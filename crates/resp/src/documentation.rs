@@ -219,7 +219,8 @@ These commands [search hashes and JSON documents](../use/documents.md#search-doc
 - Numbers are returned with all their digits, and hash fields are returned as stored.
 - Indexes are visible only in database 0. `SWAPDB` with database 0 is refused while an index exists.
 - Scripts cannot call these commands. A transaction cannot contain `FT.CREATE`, and cannot read an index if it also writes or watches keys.
-- `FT.INFO` reports only the definition, `num_docs`, `hash_indexing_failures`, `indexing` and a lower bound for `percent_indexed`.
+- `FT.INFO` reports the definition, `num_docs`, `hash_indexing_failures`, `indexing` and a lower bound for `percent_indexed`.
+  Other statistics are 0, empty or omitted.
 
 ";
 
