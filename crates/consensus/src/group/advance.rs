@@ -239,6 +239,12 @@ impl Group {
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(()) };
         for entry in entries {
             let body = self.body(&entry)?;
+            if matches!(body, Body::Change { .. }) {
+                // The commit index is normally written with the next entry, which an idle group
+                // never appends. After a crash, the members would return to the previous
+                // configuration, whose majority may no longer exist.
+                self.log.borrow_mut().flush();
+            }
             out.committed.push(Committed {
                 index: Index(entry.index),
                 term: Term(entry.term),

@@ -8,7 +8,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::*;
 use crate::configuration::MemberChange;
-use crate::log::tests::world::{GROUP, World, write};
+use crate::log::tests::world::{GROUP, World, drain, write};
 use crate::log::{LogBatch, LogEntry};
 
 mod upstream;
@@ -176,6 +176,42 @@ fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_in
         (GroupRole::Candidate, Term(1)),
         "two of five are no majority"
     );
+}
+
+#[test]
+fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_member() {
+    let world = World::new();
+    let mut group = started_in(&world, NodeId(1), 1, Duration::ZERO);
+    replay(&mut group);
+    let run_until_idle = |group: &mut Group| {
+        let mut out = Output::default();
+        while group.advance(&mut out).unwrap() {
+            let completions = drain(&mut group.log.borrow_mut());
+            for done in completions {
+                group.log_done(&done, &mut out).unwrap();
+            }
+        }
+    };
+    let acknowledge = |group: &mut Group| {
+        run_until_idle(group);
+        let mut response = Message::default();
+        response.set_msg_type(MessageType::MsgAppendResponse);
+        (response.from, response.to) = (2, 1);
+        (response.term, response.index) = (group.term().0, group.last().0.0);
+        group.raw.step(response).unwrap();
+        run_until_idle(group);
+    };
+    group.raw.raft.become_candidate();
+    group.raw.raft.become_leader();
+    acknowledge(&mut group);
+    let steps = vec![MemberChange::Remove(NodeId(3))];
+    let (index, _) = group.change(&Change { steps, context: Bytes::new() }).unwrap();
+    acknowledge(&mut group);
+    assert_eq!(group.configuration().voters, [NodeId(1), NodeId(2)]);
+
+    drop(group);
+    let (_, recovered) = world.open().unwrap();
+    assert_eq!(recovered.groups[&GROUP].hard_state.commit, index);
 }
 
 #[test]

@@ -153,7 +153,7 @@ impl World {
 }
 
 /// All available completions.
-pub(super) fn drain(log: &mut Log) -> Vec<Done> {
+pub(crate) fn drain(log: &mut Log) -> Vec<Done> {
     let mut done = Vec::new();
     let mut cx = Context::from_waker(Waker::noop());
     while let Poll::Ready(one) = log.poll_done(&mut cx) {
