@@ -199,6 +199,7 @@ These commands operate on [JSON documents](../use/documents.md), and follow Redi
 
 - A write that fails at one match changes nothing. A value that matches repeatedly is written once, and inner matches are written before outer matches.
 - Each write of a `JSON.MSET` sees the earlier writes, and each modified key gets one keyspace event.
+- A filter considers all matches of each operand, and a recursive filter selects each value once.
 - Objects keep the order of their members when a member is deleted.
 - Integer arithmetic is exact from -2^63 to 2^64 - 1, and fails beyond that range.
 - Regular expressions in filters (`=~`), the `FORMAT` option and surplus arguments are refused.

@@ -7,6 +7,7 @@ use super::syntax::{Filter, Operand, Operator, Selector, Step};
 use crate::budget::Budget;
 use crate::compare;
 use crate::error::Error;
+use crate::limits::MATCHES_MAX;
 use crate::value::{Content, Elements, Members, Value};
 
 /// Returns the first `wanted` matches.
@@ -61,11 +62,16 @@ impl<'a> Search<'a, '_> {
         while !self.is_done()
             && let Some(children) = stack.last_mut()
         {
-            if let Some(child) = children.next() {
-                self.apply(child, step, rest)?;
-                stack.extend(child.children());
-            } else {
+            let Some(child) = children.next() else {
                 stack.pop();
+                continue;
+            };
+            if let Some(grandchildren) = child.children() {
+                self.apply(child, step, rest)?;
+                stack.push(grandchildren);
+            } else {
+                // A filter has already tested this scalar as a child of its container.
+                self.budget.charge_visits(1)?;
             }
         }
         Ok(())
@@ -183,15 +189,34 @@ impl<'a> Search<'a, '_> {
             }
             Filter::Exists(operand) => Ok(!self.resolve(current, operand, 1)?.is_empty()),
             Filter::Compare(left, operator, right) => {
-                let left = self.resolve(current, left, 2)?;
-                let right = self.resolve(current, right, 2)?;
-                match (left.as_slice(), right.as_slice()) {
-                    (&[left], &[right]) => satisfies(left, *operator, right, self.budget),
-                    // An operand without exactly one value differs from everything.
-                    _ => Ok(*operator == Operator::NotEqual),
+                let left = self.resolve(current, left, MATCHES_MAX + 1)?;
+                let right = self.resolve(current, right, MATCHES_MAX + 1)?;
+                self.compare(&left, *operator, &right)
+            }
+        }
+    }
+
+    /// Returns whether any pair of values satisfies `operator`. The exception is `!=`, which
+    /// negates `==` and must therefore hold for every pair.
+    fn compare(
+        &mut self,
+        left: &[Value<'_>],
+        operator: Operator,
+        right: &[Value<'_>],
+    ) -> Result<bool, Error> {
+        if left.len().max(right.len()) > MATCHES_MAX {
+            return Err(Error::TooManyMatches);
+        }
+        let deciding_result = operator != Operator::NotEqual;
+        for &left in left {
+            for &right in right {
+                self.budget.charge_visits(1)?;
+                if satisfies(left, operator, right, self.budget)? == deciding_result {
+                    return Ok(deciding_result);
                 }
             }
         }
+        Ok(!deciding_result)
     }
 
     /// Returns the first `wanted` values of an operand.

@@ -117,6 +117,15 @@ fn the_number_of_matches_is_limited() {
 }
 
 #[test]
+fn a_comparison_is_limited_in_its_operands_and_charges_for_each_pair() {
+    let path = try_path("$[0][?($.*<$.*)]").unwrap();
+    let error = |count, mut budget| path.select(nulls(count).root(), &mut budget).err();
+    assert_eq!(error(50, Budget::new(5000)), None);
+    assert_eq!(error(100, Budget::new(5000)), Some(Error::BudgetExceeded));
+    assert_eq!(error(MATCHES_MAX + 1, Budget::default()), Some(Error::TooManyMatches));
+}
+
+#[test]
 fn a_budget_interrupts_paths_whose_work_multiplies() {
     let original = document(&nested(DEPTH_MAX));
     for command in ["GET | $..*..*..*..*..z", "DEL | $..[?$..[?$..[?$..z]]]"] {
@@ -150,7 +159,7 @@ fn commands_reach_the_work_limit_at_their_golden_counts() {
         }
         count
     });
-    assert_eq!(counts, [51, 21, 125, 87, 26, 21]);
+    assert_eq!(counts, [51, 21, 125, 94, 26, 21]);
 }
 
 #[test]

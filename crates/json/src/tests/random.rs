@@ -127,6 +127,29 @@ fn a_write_equals_single_writes_from_the_inside_out_and_has_an_exact_size() {
 }
 
 #[test]
+fn equivalent_filters_select_the_same_values() {
+    let equivalent_paths = [
+        ("$..[?@]", "$..*"),
+        ("$..[?(@..a==0||@..a!=0)]", "$..*"),
+        ("$..[?(@..a==0&&@..a!=0)]", "$.missing"),
+        ("$..[?(@.*>=0)]", "$..[?(@.*&&@[?(@>=0)])]"),
+        ("$..[?(null==@['a','b'])]", "$..[?(@.a==null||@.b==null)]"),
+    ];
+    let mut random = Random::new();
+    for _ in 0..200 {
+        let json = format!("[{}]", random.json(4));
+        let original = document(&json);
+        let select = |path| {
+            let matches = try_path(path).unwrap().select(original.root(), &mut Budget::default());
+            Vec::from_iter(matches.unwrap().into_iter().map(Value::span))
+        };
+        for (left, right) in equivalent_paths {
+            assert_eq!(select(left), select(right), "{left} and {right} on {json}");
+        }
+    }
+}
+
+#[test]
 fn damaged_input_is_rejected_or_survives_a_round_trip() {
     let mut random = Random::new();
     for _ in 0..1500 {
