@@ -55,7 +55,7 @@ impl From<Deferral> for EngineError {
     }
 }
 
-/// Receives records in order; `Break` ends the visit.
+/// Receives records in order; `Break` ends the visit. A visitor may call [`Reader::get`].
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
 
 /// Called for each step of a count; a step is about as much work as visiting a record. An error

@@ -99,17 +99,28 @@ impl Element {
     }
 
     fn inner_product(self, left: &[u8], right: &[u8]) -> f64 {
+        let [product] = match self {
+            Self::Float32 => sums(left, right, f32::from_le_bytes, |a, b| [a * b]),
+            Self::Float64 => sums(left, right, f64::from_le_bytes, |a, b| [a * b]),
+        };
+        product
+    }
+
+    /// Returns the inner product and the squared norm of `right`. In a single pass, the arithmetic
+    /// for both overlaps with loading `right` from memory.
+    fn product_and_squared_norm(self, left: &[u8], right: &[u8]) -> [f64; 2] {
         match self {
-            Self::Float32 => f64::from(sum(left, right, f32::from_le_bytes, |a, b| a * b)),
-            Self::Float64 => sum(left, right, f64::from_le_bytes, |a, b| a * b),
+            Self::Float32 => sums(left, right, f32::from_le_bytes, |a, b| [a * b, b * b]),
+            Self::Float64 => sums(left, right, f64::from_le_bytes, |a, b| [a * b, b * b]),
         }
     }
 
     fn squared_distance(self, left: &[u8], right: &[u8]) -> f64 {
-        match self {
-            Self::Float32 => sum(left, right, f32::from_le_bytes, |a, b| (a - b) * (a - b)).into(),
-            Self::Float64 => sum(left, right, f64::from_le_bytes, |a, b| (a - b) * (a - b)),
-        }
+        let [distance] = match self {
+            Self::Float32 => sums(left, right, f32::from_le_bytes, |a, b| [(a - b) * (a - b)]),
+            Self::Float64 => sums(left, right, f64::from_le_bytes, |a, b| [(a - b) * (a - b)]),
+        };
+        distance
     }
 }
 
@@ -146,12 +157,12 @@ impl QueryVector {
 
     fn cosine(&self, other: &[u8], work: &mut Work) -> Result<f64, Error> {
         let element = self.options.element;
-        let squared_norm = element.inner_product(other, other);
+        let [product, squared_norm] = element.product_and_squared_norm(&self.bytes, other);
         if SAFE_SQUARED_NORMS.contains(&self.squared_norm)
             && SAFE_SQUARED_NORMS.contains(&squared_norm)
         {
             let norms = (self.squared_norm * squared_norm).sqrt();
-            return Ok(element.inner_product(&self.bytes, other) / norms);
+            return Ok(product / norms);
         }
         // A norm that underflows to zero would make this vector the nearest to unrelated queries.
         work.charge(other.len())?;
@@ -162,27 +173,38 @@ impl QueryVector {
     }
 }
 
-/// Sums `term` over the corresponding elements of two vectors.
-fn sum<Float: Copy + Default + std::ops::AddAssign, const BYTES: usize>(
+/// Sums each of the `terms` over the corresponding elements of two vectors.
+fn sums<Float, const BYTES: usize, const TERMS: usize>(
     left: &[u8],
     right: &[u8],
     decode: impl Fn([u8; BYTES]) -> Float,
-    term: impl Fn(Float, Float) -> Float,
-) -> Float {
+    terms: impl Fn(Float, Float) -> [Float; TERMS],
+) -> [f64; TERMS]
+where
+    Float: Copy + Default + std::ops::AddAssign + Into<f64>,
+{
     let (left_blocks, left_rest) = left.as_chunks::<BYTES>().0.as_chunks::<LANES>();
     let (right_blocks, right_rest) = right.as_chunks::<BYTES>().0.as_chunks::<LANES>();
-    let mut lanes = [Float::default(); LANES];
+    let mut partial_sums = [[Float::default(); LANES]; TERMS];
     for (left, right) in left_blocks.iter().zip(right_blocks) {
-        for ((lane, left), right) in lanes.iter_mut().zip(left).zip(right) {
-            *lane += term(decode(*left), decode(*right));
+        #[expect(clippy::indexing_slicing, reason = "every array has LANES elements")]
+        for lane in 0..LANES {
+            let terms = terms(decode(left[lane]), decode(right[lane]));
+            for (lanes, term) in partial_sums.iter_mut().zip(&terms) {
+                lanes[lane] += *term;
+            }
         }
     }
-    let mut total = Float::default();
-    for lane in lanes {
-        total += lane;
+    let mut totals = [Float::default(); TERMS];
+    for (total, lanes) in totals.iter_mut().zip(&partial_sums) {
+        for lane in lanes {
+            *total += *lane;
+        }
     }
     for (left, right) in left_rest.iter().zip(right_rest) {
-        total += term(decode(*left), decode(*right));
+        for (total, term) in totals.iter_mut().zip(terms(decode(*left), decode(*right))) {
+            *total += term;
+        }
     }
-    total
+    totals.map(Into::into)
 }

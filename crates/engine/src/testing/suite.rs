@@ -35,6 +35,7 @@ pub fn check(open: Open<'_>) {
     deleting_what_is_absent_changes_nothing(open);
     a_visit_is_in_byte_order_and_within_its_bounds(open);
     a_visit_ends_where_the_visitor_says(open);
+    a_visitor_can_get_other_records(open);
     first_and_last_find_the_nearest_record_within_their_bounds(open);
     a_count_is_that_of_a_visit_and_ends_with_its_steps(open);
     cloning_an_answer_copies_no_bytes(open);
@@ -121,6 +122,26 @@ pub fn the_engine_sees_its_open_batch_at_once(open: Open<'_>) {
     put(&mut engine, b"k", b"3");
     engine.write(1).expect("write");
     assert_eq!(get(engine.as_ref(), b"k"), Some(Bytes::from_static(b"3")));
+}
+
+/// A search reads the fields of a hash while it visits the hash's key.
+pub fn a_visitor_can_get_other_records(open: Open<'_>) {
+    let mut engine = open();
+    for number in 0..=u8::MAX {
+        put(&mut engine, &[b'a', number], &[b'b', number]);
+        put(&mut engine, &[b'b', number], &[number; 100]);
+        engine.write(u64::from(number) + 1).expect("write");
+    }
+    let view = engine.view();
+    for reader in [engine.as_ref() as &dyn Reader, view.as_ref()] {
+        let mut found = Vec::new();
+        let visited = reader.visit(b"a", b"b", &mut |_, other_key| {
+            found.extend(get(reader, other_key));
+            ControlFlow::Continue(())
+        });
+        visited.expect("visit");
+        assert_eq!(found, Vec::from_iter((0..=u8::MAX).map(|number| vec![number; 100])));
+    }
 }
 
 /// Zero bytes, 0xFF bytes, lengths around every boundary, empty values.

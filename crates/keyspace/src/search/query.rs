@@ -3,7 +3,7 @@
 use quorate_api::limits::SEARCH_RECORDS_MAX;
 use quorate_api::search::{Request, no_such_index};
 use quorate_api::{Reply, ReplyError};
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{Deferral, EngineError, Found};
 use quorate_search::{Collector, Error, ErrorKind, Search};
 
 use super::content::Projection;
@@ -13,6 +13,7 @@ use crate::context::reading::Reading;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
+use crate::layout::space;
 use crate::types::hash::expiry::Gone;
 
 /// The keyspace has no clock, so each millisecond of TIMEOUT allows this much work.
@@ -71,16 +72,21 @@ fn execute(on: &Reading<'_>, Index { schema, state }: &Index, search: &Search<'_
     Ok(Reply::Array(items))
 }
 
+/// Tests every record under the schema's prefixes, without copying it.
 fn scan(on: &Reading<'_>, schema: &Schema, collector: &mut Collector<'_>) -> Result<(), Stop> {
-    let mut start = Vec::new();
-    loop {
-        let batch = candidates::scan_from(on.reader, on.row().physical, schema, &start)?;
-        let Some((last, _)) = batch.last() else { return Ok(()) };
-        start = candidates::successor(last);
-        for (key, record) in &batch {
-            offer(on, schema, collector, key, record)?;
-        }
+    let mut offer_record = |meta: &[u8], value: &Found<'_>| {
+        offer(on, schema, collector, space::user_key_of_meta(meta)?, &Record::decode(value.lend())?)
+    };
+    for prefix in &schema.prefixes {
+        let start = space::meta(on.row().physical, prefix);
+        let mut result = Ok(());
+        on.reader.visit(start.as_slice(), &start.end(), &mut |meta, value| {
+            result = offer_record(meta, value);
+            candidates::continue_if(result.is_ok())
+        })?;
+        result?;
     }
+    Ok(())
 }
 
 fn offer(
