@@ -60,8 +60,7 @@ pub const BUSY: &str = "another change of members is under way; retry when it is
 /// The error message for a shard request in an unsharded cluster.
 pub const NO_SHARDS: &str = "the cluster has no shards";
 
-/// The cluster format with which a shard is bootstrapped. It is fixed because the initial members
-/// must create identical states, even if they run different versions.
+/// The first cluster format that supports shards.
 pub(crate) const FIRST_FORMAT: u64 = 4;
 
 /// How long a member waits for its final archive uploads before it leaves its shard.
@@ -421,7 +420,9 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
     let first = FirstState {
         cluster: cluster_of_shard(cluster, shard),
         members,
-        format: FIRST_FORMAT,
+        // The root group's current format may be higher, but all initial members must create
+        // identical states.
+        format: layout.initial_format.unwrap_or(FIRST_FORMAT),
         shards: Some(ShardRecord::Shard(owner.clone())),
     };
     bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)

@@ -30,7 +30,7 @@ impl<'a> FirstState<'a> {
         format: u64,
     ) -> Self {
         let shards = local.config.sharding.shards();
-        let shards = (shards != 0).then(|| ShardRecord::of_root(shards, members));
+        let shards = (shards != 0).then(|| ShardRecord::of_root(shards, members, format));
         Self { cluster, members, format, shards }
     }
 }

@@ -24,6 +24,8 @@ const SHARD: u8 = 2;
 /// The same records with namespaces, which need cluster format 5.
 const ROOT_WITH_NAMESPACES: u8 = 3;
 const SHARD_WITH_NAMESPACES: u8 = 4;
+/// The first cluster format with [`Layout::initial_format`].
+const RECORDED_FORMAT_MIN: u64 = 5;
 
 /// What the root knows about its shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +53,8 @@ pub struct Layout {
     pub placement: Vec<Vec<String>>,
     /// How many shards the initial members bootstrap. All others come from splits.
     pub initial_shards: u16,
+    /// The cluster format in which those shards are bootstrapped. Format 4 does not record it.
+    pub initial_format: Option<u64>,
     /// The changes of the placement that the shards have not completed, or that wait.
     pub moves: Vec<Move>,
     /// The machines that are to be emptied, and then removed.
@@ -70,7 +74,7 @@ pub enum SplitWish {
 }
 
 impl Layout {
-    /// Returns true if cluster format 4 can represent this layout.
+    /// Returns true if this layout neither has nor plans namespaces.
     pub fn is_slots_only(&self) -> bool {
         self.map.namespaces().is_slots_only()
             && self.wanted_prefixes.is_empty()
@@ -108,6 +112,9 @@ impl Layout {
         self.moves.iter().for_each(|it| put_move(&mut out, it));
         put_varint(&mut out, self.leaving.len() as u64);
         self.leaving.iter().for_each(|node| put_varint(&mut out, *node));
+        if let Some(format) = self.initial_format {
+            put_varint(&mut out, format);
+        }
         out.into()
     }
 
@@ -157,6 +164,7 @@ impl Layout {
                 .ok_or(DecodeError::Range)?,
             moves: (0..reader.count(5)?).map(|_| read_move(reader)).collect::<Result<_, _>>()?,
             leaving: (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?,
+            initial_format: if reader.left() == 0 { None } else { Some(reader.varint()?) },
         })
     }
 }
@@ -171,8 +179,8 @@ pub enum ShardRecord {
 }
 
 impl ShardRecord {
-    /// The record of a new root with this many shards.
-    pub fn of_root(shards: u16, initial_members: &[(NodeId, Member)]) -> Self {
+    /// Returns the record of a root group that is bootstrapped with `shards` in cluster `format`.
+    pub fn of_root(shards: u16, initial_members: &[(NodeId, Member)], format: u64) -> Self {
         let bare = initial_members.iter().map(|(node, member)| {
             (
                 *node,
@@ -189,6 +197,7 @@ impl ShardRecord {
             map,
             initial_members: bare.collect(),
             initial_shards: shards,
+            initial_format: (format >= RECORDED_FORMAT_MIN).then_some(format),
             ..Layout::default()
         }))
     }
@@ -336,6 +345,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_root_that_is_bootstrapped_after_format_4_records_its_format() {
+        let [old, new] = [4, 5].map(|format| ShardRecord::of_root(2, &[], format).encode());
+        assert_eq!(new, [&old[..], &[5]].concat());
+        assert_eq!(Layout::decode(old).unwrap().initial_format, None);
+        assert_eq!(Layout::decode(new).unwrap().initial_format, Some(5));
+    }
+
+    #[test]
     fn moves_come_back_as_they_were_written() {
         let (name, reason) = (Some("a".to_owned()), "why".to_owned());
         let first = Move { shard: ShardId(2), from: name.clone(), to: None, reason, begun_in: 9 };
@@ -364,7 +381,7 @@ mod tests {
     fn the_bytes_of_both_records_are_fixed_and_come_back() {
         let (name, peer_addr) = ("a".to_owned(), "not kept".to_owned());
         let member = Member { name, instance: 7, peer_addr, ..Member::default() };
-        let root = ShardRecord::of_root(2, &[(NodeId(1), member)]);
+        let root = ShardRecord::of_root(2, &[(NodeId(1), member)], 4);
         let shard = ShardRecord::Shard(ShardMap::even(2).owner(ShardId(2)).unwrap().clone());
         let of_root =
             b"\x01\x01\x02\x01\x00\xff\x3f\x01\x80\x40\xff\x7f\x01\x01\x01a\x07\0\0\0\0\x02\0\0";
