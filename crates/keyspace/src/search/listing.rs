@@ -19,6 +19,7 @@ const KEY_COPIES_BYTES_MAX: usize = 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Listing {
     /// False if a value does not fit its field's type, so that no search returns the document.
+    /// A document that exceeds the work limit before such a value is found counts as valid.
     pub(super) is_valid: bool,
     pub(super) terms: BTreeSet<Vec<u8>>,
 }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::limits::{
     DROPPED_KEYS_MAX, INDEX_DEFINITION_BYTES_MAX, INDEXES_MAX, INDEXES_PER_KEY_MAX,
+    SEARCH_RECORDS_MAX,
 };
 use quorate_api::search::{Request, declared_prefixes, index_exists, unknown_index};
 use quorate_api::{Args, Reply};
+use quorate_search::is_indexable;
 
-use super::listing::Listing;
+use super::document::Stored;
 use super::{authorize, candidates, find};
 use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop};
@@ -115,6 +117,7 @@ fn documents(on: &Applying<'_>, schema: &Schema) -> Result<Vec<Vec<u8>>, Stop> {
     let mut keys = Vec::new();
     let mut start = Vec::new();
     let mut visited = 0;
+    let mut records_left = SEARCH_RECORDS_MAX;
     while visited <= DROPPED_KEYS_MAX {
         let batch = candidates::scan_from(engine, physical, schema, &start)?;
         let Some((last, _)) = batch.last() else { return Ok(keys) };
@@ -122,14 +125,28 @@ fn documents(on: &Applying<'_>, schema: &Schema) -> Result<Vec<Vec<u8>>, Stop> {
         for (key, record) in batch {
             visited += 1 + key.len() / DROPPED_KEY_BYTES;
             if record.kind() == schema.kind() {
-                let (listing, records) = Listing::compute(engine, schema, &key, &record)?;
+                // A listing does not suffice, because indexing gives up on large documents.
+                let stored = Stored::open(engine, schema, &record, None, records_left)?;
+                let (is_valid, records) = stored
+                    .run(|document, work| is_indexable(&schema.definition, document, work))?;
                 on.store.meter().spend(records)?;
-                keys.extend(listing.is_valid.then_some(key));
+                records_left = records_left.saturating_sub(records);
+                let is_valid = is_valid.map_err(|_| {
+                    refuse_deletion(
+                        "DD cannot validate the documents within the limits of a search",
+                    )
+                })?;
+                keys.extend(is_valid.then_some(key));
             }
         }
     }
-    Err(Stop::Answer(Reply::err(format!(
-        "DD supports at most {DROPPED_KEYS_MAX} keys under the prefixes of the index; drop the \
-         index without DD, and delete the keys with SCAN and UNLINK"
-    ))))
+    Err(refuse_deletion(&format!(
+        "DD supports at most {DROPPED_KEYS_MAX} keys under the prefixes of the index"
+    )))
+}
+
+fn refuse_deletion(reason: &str) -> Stop {
+    Stop::Answer(Reply::err(format!(
+        "{reason}; drop the index without DD, and delete the keys with SCAN and UNLINK"
+    )))
 }

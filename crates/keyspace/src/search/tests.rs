@@ -114,6 +114,26 @@ fn a_search_reads_only_the_postings_of_its_most_selective_clause() {
 }
 
 #[test]
+fn dropping_with_dd_deletes_exactly_the_documents_that_a_search_finds_at_any_size() {
+    let seed = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("QUORATE_TEST_SEED={seed}");
+    let mut dice = Dice(seed);
+    let mut play = with(&["FT.CREATE j ON JSON SCHEMA $[0][*] AS a NUMERIC $[1] AS n NUMERIC"]);
+    let keys = ["a", "b", "c", "d", "e", "f"];
+    for (key, length) in keys.into_iter().zip([1, 1, 2_000, 2_000, 20_000, 20_000]) {
+        let numbers = vec!["1"; length].join(",");
+        let last = if key == "f" { "true" } else { dice.pick(&["1", "null", "true", "{}"]) };
+        assert_eq!(play.run(&format!("JSON.SET {key} $ [[{numbers}],{last}]")), Reply::Ok);
+    }
+    let found = play.say("FT.SEARCH j * NOCONTENT");
+    assert_eq!(play.run("FT.DROPINDEX j DD"), Reply::Ok);
+    for key in keys {
+        let is_deleted = play.run(&format!("EXISTS {key}")) == Reply::Int(0);
+        assert_eq!(is_deleted, found.contains(key), "{key} in {found}");
+    }
+}
+
+#[test]
 fn a_document_with_too_many_tags_is_found_and_leaves_no_records_behind() {
     let tags = Vec::from_iter((0..5000).map(|number| format!("t{number}"))).join(",");
     let mut play = with(&[HASHES, &format!("HSET a:1 g {tags}"), "HSET a:2 g t1"]);
