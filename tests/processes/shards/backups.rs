@@ -329,7 +329,7 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
     assert!(listed.code == Some(1) && listed.err.contains("are missing"), "{listed:?}");
     let flush = listed.out.split(' ').next().unwrap();
     let said = not_restored(&[place, "--before", flush]);
-    assert!(said.contains("shard 4 has no flush within 10 s"), "{said}");
+    assert!(said.contains("shard 4 has no matching command within 10 s"), "{said}");
 }
 
 #[test]

@@ -18,8 +18,8 @@ use quorate_offline::archive::logged::{self, Logged, Within};
 use super::{ArchiveError, Entries, Found, Group};
 use crate::Destination;
 
-/// The parts of one flush are at most so far apart, by the clocks of their leaders.
-const FLUSH_APART_MS: u64 = 10_000;
+/// The maximum time between the parts of a broadcast command, by the clocks of their leaders.
+const BROADCAST_APART_MS: u64 = 10_000;
 /// Writes of named keys are too common to be told apart. So only one of the same millisecond counts
 /// as a part, and one that is up to this much earlier gets a warning.
 const WRITE_APART_MS: u64 = 100;
@@ -119,10 +119,12 @@ impl Aim {
 }
 
 /// A write that the router may have sent to other shards, too, with the write's database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Divided {
     FlushAll,
     FlushDatabase(u8),
+    /// FT.DROPINDEX with this name. Every shard logs the command, but only one has the index.
+    DropIndex(Vec<u8>),
     Deletion(u8),
     /// MSET, or a transaction of simple writes. The log does not show whether the keys were cache
     /// keys, so every such write in a spread namespace counts.
@@ -136,6 +138,7 @@ impl Divided {
         match (write.within, write.spec.id) {
             (Within::Nothing, Id::Flushall) => Some(Self::FlushAll),
             (Within::Nothing, Id::Flushdb) if !has_database => Some(Self::FlushDatabase(write.db)),
+            (Within::Nothing, Id::FtDropindex) => Some(Self::DropIndex(write.args.at(1).to_vec())),
             (Within::Nothing, Id::Del | Id::Unlink) => Some(Self::Deletion(write.db)),
             (Within::Nothing | Within::Transaction, Id::Mset)
             | (
@@ -146,8 +149,9 @@ impl Divided {
         }
     }
 
-    fn is_flush(self) -> bool {
-        matches!(self, Self::FlushAll | Self::FlushDatabase(_))
+    /// Returns whether the router sends the whole command to every shard of the database.
+    fn is_broadcast(&self) -> bool {
+        matches!(self, Self::FlushAll | Self::FlushDatabase(_) | Self::DropIndex(_))
     }
 }
 
@@ -159,13 +163,13 @@ fn divided_writes(entry: &LogEntry) -> BTreeSet<Divided> {
     if read.is_ok() { kinds } else { BTreeSet::new() }
 }
 
-fn missing_flush(shard: ShardId) -> String {
+fn missing_part(shard: ShardId) -> String {
     format!(
-        "shard {shard} has no flush within {} s of the selected FLUSHALL or FLUSHDB, so the shard \
-         is restored to the time of the selected entry. This is expected if the shard stores only \
-         other databases. If `backup log` shows an earlier flush in this shard, that flush is not \
-         undone",
-        FLUSH_APART_MS / 1000
+        "shard {shard} has no matching command within {} s of the selected FLUSHALL, FLUSHDB or \
+         FT.DROPINDEX, so the shard is restored to the time of the selected entry. This is \
+         expected if the shard stores only other databases. If `backup log` shows the command \
+         earlier in this shard, that command is not undone",
+        BROADCAST_APART_MS / 1000
     )
 }
 
@@ -194,19 +198,19 @@ fn around(
         }
     };
     let mut divided = divided_writes(&entry);
-    let is_flush = divided.iter().any(|kind| kind.is_flush());
-    divided.retain(|kind| kind.is_flush() == is_flush);
+    let is_broadcast = divided.iter().any(Divided::is_broadcast);
+    divided.retain(|kind| kind.is_broadcast() == is_broadcast);
     let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for group in groups {
         let its = group.shard;
         let may_have_part = !divided.is_empty() && its != shard && its != ShardId::ROOT;
         let part = if may_have_part { nearest(destination, group, &divided, at_ms)? } else { None };
-        if may_have_part && is_flush && part.is_none() {
-            warnings.push((its, missing_flush(its)));
+        if may_have_part && is_broadcast && part.is_none() {
+            warnings.push((its, missing_part(its)));
         }
         targets.push(match part {
             _ if its == shard => Target::Before(index),
-            Some(part) if is_flush || part.at_ms == at_ms => Target::Before(part.index),
+            Some(part) if is_broadcast || part.at_ms == at_ms => Target::Before(part.index),
             part => {
                 earlier.extend(part.map(|part| (part.at_ms, its, part.index)));
                 Target::Until(at_ms)
@@ -223,15 +227,15 @@ fn around(
     Ok(Aim { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
-/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a flush can be later.
+/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a broadcast can be later.
 fn nearest(
     destination: &dyn Destination,
     group: &Group,
     kinds: &BTreeSet<Divided>,
     at_ms: u64,
 ) -> Result<Option<Point>, ArchiveError> {
-    let (before_ms, after_ms) = if kinds.iter().any(|kind| kind.is_flush()) {
-        (FLUSH_APART_MS, FLUSH_APART_MS)
+    let (before_ms, after_ms) = if kinds.iter().any(Divided::is_broadcast) {
+        (BROADCAST_APART_MS, BROADCAST_APART_MS)
     } else {
         (WRITE_APART_MS, 0)
     };
@@ -265,6 +269,7 @@ mod tests {
             ("FLUSHDB", Within::Nothing, shard, Some(Divided::FlushDatabase(3))),
             ("FLUSHDB", Within::Nothing, Scope::Databases, None),
             ("FLUSHDB", Within::Nothing, Scope::Whole, None),
+            ("FT.DROPINDEX", Within::Nothing, Scope::Whole, Some(Divided::DropIndex(b"x".into()))),
             ("DEL", Within::Nothing, Scope::Whole, Some(Divided::Deletion(3))),
             ("DEL", Within::Script, Scope::slot(1), None),
             ("MSET", Within::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
@@ -272,7 +277,7 @@ mod tests {
             ("SET", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
             ("SET", Within::Nothing, Scope::slot(1), None),
         ] {
-            let words = OwnedArgs::new([name]);
+            let words = OwnedArgs::new([name, "x"]);
             let spec = command::lookup(name.as_bytes()).unwrap();
             let write = Logged { db: 3, spec, args: words.as_args(), within, scope: Some(scope) };
             assert_eq!(Divided::of(&write), expected, "{write:?}");
