@@ -227,7 +227,8 @@ fn around(
     Ok(Aim { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
-/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a broadcast can be later.
+/// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a broadcast command can
+/// be later than `at_ms`.
 fn nearest(
     destination: &dyn Destination,
     group: &Group,
