@@ -9,6 +9,7 @@ use quorate_api::limits::{
 };
 use quorate_api::search::{Request, declared_prefixes, index_exists, unknown_index};
 use quorate_api::{Args, Reply};
+use quorate_engine::Deferral;
 use quorate_search::is_indexable;
 
 use super::document::Stored;
@@ -16,6 +17,7 @@ use super::{authorize, candidates, find};
 use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::codec::put_slice;
+use crate::layout::record::Record;
 use crate::layout::search_index::{INDEXED_DB, Index, Schema, State};
 use crate::layout::system_space;
 
@@ -124,25 +126,39 @@ fn documents(on: &Applying<'_>, schema: &Schema) -> Result<Vec<Vec<u8>>, Stop> {
         start = candidates::successor(last);
         for (key, record) in batch {
             visited += 1 + key.len() / DROPPED_KEY_BYTES;
-            if record.kind() == schema.kind() {
-                // A listing does not suffice, because indexing gives up on large documents.
-                let stored = Stored::open(engine, schema, &record, None, records_left)?;
-                let (is_valid, records) = stored
-                    .run(|document, work| is_indexable(&schema.definition, document, work))?;
-                on.store.meter().spend(records)?;
-                records_left = records_left.saturating_sub(records);
-                let is_valid = is_valid.map_err(|_| {
-                    refuse_deletion(
-                        "DD cannot validate the documents within the limits of a search",
-                    )
-                })?;
-                keys.extend(is_valid.then_some(key));
+            if record.kind() == schema.kind() && is_valid(on, schema, &record, &mut records_left)? {
+                keys.push(key);
             }
         }
     }
     Err(refuse_deletion(&format!(
         "DD supports at most {DROPPED_KEYS_MAX} keys under the prefixes of the index"
     )))
+}
+
+/// Validates a document as a search does, and subtracts the work from `records_left`. The
+/// document's listing does not suffice, because indexing stops early in a large document.
+fn is_valid(
+    on: &Applying<'_>,
+    schema: &Schema,
+    record: &Record<'_>,
+    records_left: &mut u64,
+) -> Result<bool, Stop> {
+    let meter = on.store.meter();
+    let records_max = meter.records_left().min(*records_left);
+    let stored = Stored::open(on.store.engine(), schema, record, None, records_max)?;
+    let (result, records) =
+        stored.run(|document, work| is_indexable(&schema.definition, document, work))?;
+    meter.spend(records)?;
+    match result {
+        Ok(is_valid) => {
+            *records_left = records_left.saturating_sub(records);
+            Ok(is_valid)
+        }
+        // The event loop's limit differs between members, so it must not determine the reply.
+        Err(_) if records_max < *records_left => Err(meter.exceed(Deferral::OverBudget).into()),
+        Err(_) => Err(refuse_deletion("DD cannot validate the documents within a search's limits")),
+    }
 }
 
 fn refuse_deletion(reason: &str) -> Stop {

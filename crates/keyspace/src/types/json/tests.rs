@@ -172,6 +172,17 @@ fn long_commands_leave_the_event_loop_and_short_ones_do_not() {
 }
 
 #[test]
+fn an_expensive_validation_for_dd_leaves_the_event_loop_instead_of_failing() {
+    // Finding the values dominates the work of the first path, and testing them that of the second.
+    for (path, count) in [("$..[?($..x)]", 15_000), ("$[0]", 200_000)] {
+        let mut play = with_document(&format!("[{}]", zeros(count)));
+        assert!(!play.run(&format!("FT.CREATE j ON JSON SCHEMA {path} AS n NUMERIC")).is_error());
+        let interrupted = interruption(&mut play, "FT.DROPINDEX j DD", Keyspace::limit_work);
+        assert_eq!(interrupted, Some(Deferral::OverBudget), "{path}");
+    }
+}
+
+#[test]
 fn writes_that_multiply_their_input_respect_the_memory_limit() {
     let mut play = with_document(&format!("[[{}]]", zeros(1000)));
     let members = Vec::from_iter((0..1000).map(|name| format!(r#""{name}":null"#)));
