@@ -93,6 +93,8 @@ struct State {
     bytes: usize,
     reads_begun: u64,
     reads_ended: u64,
+    /// The number of reads that must end before the next [`Invalidations::limit_delay`].
+    reads_due: u64,
     /// The queue begins with `All`, and the early copy that overtakes the reads is not yet sent.
     is_urgent: bool,
     waker: Option<Waker>,
@@ -149,6 +151,20 @@ impl Invalidations {
             state.waiting.shrink_to(FREE_BYTES / size_of::<(u64, Invalidation)>());
         }
         Some(next)
+    }
+
+    /// Invalidates the entire cache if reads have delayed the invalidation of a key since the
+    /// previous call. Call this periodically, because a read can wait for seconds, for example for
+    /// an unavailable shard.
+    pub fn limit_delay(&self) {
+        let mut state = self.state.borrow_mut();
+        let Some(&(reads_begun, Invalidation::Keys(_))) = state.waiting.back() else { return };
+        if state.reads_ended >= state.reads_due {
+            state.reads_due = reads_begun;
+            return;
+        }
+        drop(state);
+        self.push(Invalidation::All);
     }
 
     /// Wakes `waker` when the next invalidation is queued.

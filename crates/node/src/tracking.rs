@@ -20,6 +20,7 @@ use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingFigures};
 use quorate_consensus::Share;
 use quorate_consensus::planted::{self, Planted};
+use quorate_env::Mono;
 use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::Replica;
 use quorate_replica::effects::Changed;
@@ -81,6 +82,8 @@ pub(crate) struct Tracking {
     freshness: Option<Freshness>,
     /// This node cannot confirm that it has applied the latest writes.
     is_behind: bool,
+    /// When the clients' queues were last checked for invalidations that slow reads delay.
+    delays_checked_at: Mono,
     /// Discarded tracking tables. The next tick hands them off to be freed, because freeing a table
     /// would block the event loop for too long.
     garbage: Vec<Table>,
@@ -231,7 +234,7 @@ impl Tracking {
     }
 
     /// Frees discarded tables, invalidates all client caches if this node may have missed writes,
-    /// and evicts tracked keys above the limit.
+    /// limits the delay of invalidations, and evicts tracked keys above the limit.
     pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
         if !self.garbage.is_empty() {
             replica.free(Box::new(std::mem::take(&mut self.garbage)));
@@ -246,6 +249,11 @@ impl Tracking {
             self.invalidate_all();
         }
         self.is_behind = is_behind;
+        let now = replica.boottime();
+        if now.since(self.delays_checked_at) >= replica.election_timeout() {
+            self.delays_checked_at = now;
+            self.clients.values().for_each(|client| client.queue.limit_delay());
+        }
         for _ in 0..EVICTED_MAX {
             if !self.table.is_over_limit(table::Size::default()) {
                 break;

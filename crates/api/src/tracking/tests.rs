@@ -52,3 +52,24 @@ fn too_many_invalidations_become_one_of_everything() {
     drop(many);
     assert_eq!(total.get(), 0);
 }
+
+#[test]
+fn a_read_that_delays_an_invalidation_for_a_whole_period_invalidates_the_entire_cache() {
+    let queue = Invalidations::new(Rc::default());
+    let key = Invalidation::from_iter([Bytes::from_static(b"k")]);
+    let after_period = || {
+        queue.limit_delay();
+        queue.take()
+    };
+    queue.begin_read();
+    assert_eq!([after_period(), after_period()], [None, None], "nothing is delayed");
+    queue.push(key.clone());
+    assert_eq!(after_period(), None);
+    queue.end_read();
+    queue.begin_read();
+    queue.push(key.clone());
+    assert_eq!(after_period(), Some(key), "the first read has ended in time");
+    assert_eq!([after_period(), after_period()], [Some(Invalidation::All), None]);
+    queue.end_read();
+    assert_eq!(queue.take(), Some(Invalidation::All), "the reply may be outdated, too");
+}
