@@ -253,6 +253,8 @@ impl Scene {
                     self.connect(node, true);
                     self.watch_for(patience);
                 }
+                // Reconnecting can take longer than `patience`, and the caches refill only then.
+                self.watch_for(2 * patience);
             }
             Fault::Snapshot => {
                 self.connect(follower, false);
@@ -309,7 +311,7 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
     let patience = 36 * tick;
     scene.suffer(fault, patience);
     let cached: usize = scene.caches.iter().map(|cache| cache.borrow().len()).sum();
-    assert!(cached > 50, "only {cached} values are cached at the end");
+    assert!(cached > 50, "seed {seed}: only {cached} values are cached at the end");
     // The node looks once per tick, and a client pauses between its reads.
     scene.longest.checked_sub(patience + tick + Duration::from_millis(120))
 }
