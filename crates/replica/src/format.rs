@@ -11,8 +11,8 @@ use quorate_consensus::peers::Formats;
 
 /// The range of cluster formats that this version supports.
 ///
-/// Formats 1 to 4 are released and must not change. Any change to replicated state needs format 5.
-pub const FORMATS: Formats = Formats { lowest: 1, highest: 5 };
+/// Formats 1 to 5 are released and must not change. Any change to replicated state needs format 6.
+pub const FORMATS: Formats = Formats { lowest: 1, highest: 6 };
 
 /// The record's name in the system space; without it the format is 1.
 pub(crate) const RECORD: &[u8] = quorate_keyspace::CLUSTER_FORMAT;
