@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from jobs.trial import INSTALLED, install
+from packages.jobs.trial import INSTALLED, install
 from kit import Failed, Node, http_, output_of, until
 
 from .machines import Machines, clock

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from jobs.trial import INSTALLED, Balancer, run_once
+from packages.jobs.trial import INSTALLED, Balancer, run_once
 from kit import LIVING, Dead, Failed, until
 
 from .applications import PROGRAMS

@@ -7,7 +7,7 @@ import subprocess
 import threading
 from pathlib import Path
 
-from jobs.trial import INSTALLED, install
+from packages.jobs.trial import INSTALLED, install
 from kit import Node, until
 
 from .users import Book

@@ -101,9 +101,11 @@ class Node:
     def addr(self):
         return f"127.0.0.1:{self.port}"
 
+    def command(self) -> list[str]:
+        return [self.binary, "serve", "--id", self.name, "--data-dir", self.dir, "--listen", self.addr, *self.flags]
+
     def start(self, *more):
-        command = [self.binary, "serve", "--id", self.name, "--data-dir", self.dir]
-        command += ["--listen", self.addr, *self.flags, *more]
+        command = [*self.command(), *more]
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={**os.environ, **self.env})

@@ -1,0 +1,84 @@
+"""Counts the jobs that are lost when nodes fail or workers disconnect. Each case has its own cluster and network namespace, which requires root."""
+
+import argparse
+import dataclasses
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from . import counts
+
+ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+CASE_SECONDS_MAX = 1200
+
+
+@dataclasses.dataclass
+class Outcome:
+    case: str
+    has_passed: bool
+
+
+def run_case(case: str, binary: str, options: argparse.Namespace) -> Outcome:
+    """Prints the output of a case when the case ends. A failed case keeps its directory."""
+    folder = Path(tempfile.mkdtemp(prefix=f"jobs-{case.replace('/', '-')}-", dir=os.environ.get("RELEASED_TMP")))
+    command = [*ISOLATED, sys.executable, "-B", "-u", "-m", "jobs.case", case, binary, options.engine, str(options.seed)]
+    variables = {**os.environ, "RELEASED_TMP": str(folder), "RELEASED_KEEP": "1"}
+    began = time.monotonic()
+    with open(folder / "case.log", "a") as log:
+        try:
+            has_passed = subprocess.run(command, stdout=log, stderr=log, env=variables, timeout=CASE_SECONDS_MAX).returncode == 0
+        except subprocess.TimeoutExpired:
+            log.write(f"the case did not end within {CASE_SECONDS_MAX} s\n")
+            has_passed = False
+    output = textwrap.indent((folder / "case.log").read_text(), "    ")
+    print(f"{'ok' if has_passed else 'FAILED'}: {case} ({time.monotonic() - began:.0f} s)\n{output}", end="")
+    outcome = Outcome(case, has_passed)
+    if has_passed and not os.environ.get("RELEASED_KEEP"):
+        shutil.rmtree(folder)
+    return outcome
+
+
+def matches(pattern: str, case: str) -> bool:
+    return set(pattern.split("/")) <= set(case.split("/"))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/jobs/run", description=__doc__)
+    parser.add_argument("--only", metavar="PATTERN,...", help="select cases by parts of their names, as in plain/frozen,router")
+    parser.add_argument("--list", action="store_true", help="print the names of the selected cases, and run nothing")
+    parser.add_argument("--engine", choices=["memory", "disk"], default="memory", help="the storage engine of the `counts` cases")
+    parser.add_argument("--parallel", type=int, default=4, help="how many `counts` cases run at a time")
+    parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
+    options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
+    cases = counts.CASES
+    if options.only:
+        patterns = options.only.split(",")
+        if unknown := [pattern for pattern in patterns if not any(matches(pattern, case) for case in cases)]:
+            parser.error(f"no case matches {', '.join(unknown)}: see --list")
+        cases = [case for case in cases if any(matches(pattern, case) for pattern in patterns)]
+    if options.list:
+        print(*cases, sep="\n")
+        return 0
+    if not os.access(binary, os.X_OK):
+        parser.error(f"{binary} is missing: run cargo build --release")
+    if os.geteuid() != 0 or not all(map(shutil.which, ["ip", "iptables-restore", "setpriv"])):
+        parser.error("partitions require root, iproute2, iptables and setpriv: run .ci/run packages --full, and this test, as root")
+    line = f"tests/jobs/run --seed {options.seed} --engine {options.engine}"
+    print(line)
+    with ThreadPoolExecutor(options.parallel) as pool:
+        outcomes = list(pool.map(lambda case: run_case(case, binary, options), cases))
+    failed = [outcome.case for outcome in outcomes if not outcome.has_passed]
+    print(f"{len(cases) - len(failed)} of {len(cases)} cases passed")
+    if failed:
+        print(f"FAILED: {line} --only {','.join(failed)}")
+    return 1 if failed else 0
+
+
+sys.exit(main())

@@ -1,0 +1,24 @@
+"""case.py CASE BINARY ENGINE SEED: runs one case. `tests/jobs/run` starts this program in new network and PID namespaces."""
+
+import random
+import sys
+
+from kit import Dead, Failed, output_of
+
+from . import counts
+
+
+def main(case: str, binary: str, engine: str, seed: str) -> int:
+    if output_of("ip", "link", "show", "up"):
+        sys.exit("a case changes the firewall, so it needs a new network namespace: use tests/jobs/run --only CASE")
+    output_of("ip", "link", "set", "lo", "up")
+    chance = random.Random(f"{seed} {case}")
+    try:
+        return 0 if counts.run(case, binary, engine, chance) else 1
+    except (Dead, Failed) as failure:
+        print(failure)
+        return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
