@@ -44,6 +44,8 @@ def main() -> int:
             faults = journey.travel(binary, options.engine, random.Random(options.seed), options.kills)
     except (Dead, Failed) as failure:
         faults = [str(failure)]
+    if faults:
+        os.environ["RELEASED_KEEP"] = "1"
     print(*faults, f"FAILED: {line}" if faults else "passed", sep="\n")
     return 1 if faults else 0
 

@@ -5,10 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from packages.jobs.trial import INSTALLED, Balancer, run_once
 from kit import LIVING, Dead, Failed, until
+from packages.jobs.trial import INSTALLED, Balancer, run_once
 
-from .applications import PROGRAMS
+from .application import PROGRAMS
 from .machines import Machines, clock
 
 KILLS = 3

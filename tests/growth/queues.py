@@ -7,8 +7,8 @@ import subprocess
 import threading
 from pathlib import Path
 
-from packages.jobs.trial import INSTALLED, install
 from kit import Node, until
+from packages.jobs.trial import INSTALLED, install
 
 from .users import Book
 

@@ -21,8 +21,8 @@ STEPS = {
 POLL_SECONDS = 0.0005
 
 
-def kill_in_step(machines: Machines, steps: list[str], is_done: Callable[[], bool]) -> str | None:
-    """Kills and restarts the next node that reaches one of `steps`. Returns the step if the kill came in time."""
+def kill_in_step(machines: Machines, steps: list[str], is_done: Callable[[], bool], deaths: list[float]) -> str | None:
+    """Kills and restarts the next node that reaches one of `steps`, and adds the time to `deaths`. Returns the step if the kill came in time."""
     with contextlib.ExitStack() as stack:
         logs = {node: stack.enter_context(open(node.log, errors="replace")) for node in machines.members}
         for log in logs.values():
@@ -36,6 +36,7 @@ def kill_in_step(machines: Machines, steps: list[str], is_done: Callable[[], boo
                     reached, passed = STEPS[step]
                     if found := re.search(reached, text):
                         node.kill()
+                        deaths.append(time.time())
                         is_late = re.search(passed, text[found.end():] + log.read())
                         print(f"    {clock()} killed {node.name} {'after' if is_late else 'in'} the step {step}")
                         node.start()

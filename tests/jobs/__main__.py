@@ -13,7 +13,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import counts
+from growth.application import install_packages
+
+from . import applications, counts
 
 ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 CASE_SECONDS_MAX = 1200
@@ -23,6 +25,7 @@ CASE_SECONDS_MAX = 1200
 class Outcome:
     case: str
     has_passed: bool
+    table_rows: str
 
 
 def run_case(case: str, binary: str, options: argparse.Namespace) -> Outcome:
@@ -39,7 +42,8 @@ def run_case(case: str, binary: str, options: argparse.Namespace) -> Outcome:
             has_passed = False
     output = textwrap.indent((folder / "case.log").read_text(), "    ")
     print(f"{'ok' if has_passed else 'FAILED'}: {case} ({time.monotonic() - began:.0f} s)\n{output}", end="")
-    outcome = Outcome(case, has_passed)
+    rows = folder / applications.ROWS_FILE
+    outcome = Outcome(case, has_passed, rows.read_text() if rows.exists() else "")
     if has_passed and not os.environ.get("RELEASED_KEEP"):
         shutil.rmtree(folder)
     return outcome
@@ -53,15 +57,16 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/jobs/run", description=__doc__)
     parser.add_argument("--only", metavar="PATTERN,...", help="select cases by parts of their names, as in plain/frozen,router")
     parser.add_argument("--list", action="store_true", help="print the names of the selected cases, and run nothing")
+    parser.add_argument("--controls", action="store_true", help="also run the applications on one Valkey, and on Valkey with Sentinel")
     parser.add_argument("--engine", choices=["memory", "disk"], default="memory", help="the storage engine of the `counts` cases")
     parser.add_argument("--parallel", type=int, default=4, help="how many `counts` cases run at a time")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
     options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
-    cases = counts.CASES
+    cases = [*counts.CASES, *applications.CASES, *(applications.CONTROLS if options.controls else [])]
     if options.only:
         patterns = options.only.split(",")
         if unknown := [pattern for pattern in patterns if not any(matches(pattern, case) for case in cases)]:
-            parser.error(f"no case matches {', '.join(unknown)}: see --list")
+            parser.error(f"no case matches {', '.join(unknown)}: see --list and --controls")
         cases = [case for case in cases if any(matches(pattern, case) for pattern in patterns)]
     if options.list:
         print(*cases, sep="\n")
@@ -70,10 +75,15 @@ def main() -> int:
         parser.error(f"{binary} is missing: run cargo build --release")
     if os.geteuid() != 0 or not all(map(shutil.which, ["ip", "iptables-restore", "setpriv"])):
         parser.error("partitions require root, iproute2, iptables and setpriv: run .ci/run packages --full, and this test, as root")
-    line = f"tests/jobs/run --seed {options.seed} --engine {options.engine}"
+    line = f"tests/jobs/run --seed {options.seed} --engine {options.engine}" + " --controls" * options.controls
     print(line)
     with ThreadPoolExecutor(options.parallel) as pool:
-        outcomes = list(pool.map(lambda case: run_case(case, binary, options), cases))
+        outcomes = list(pool.map(lambda case: run_case(case, binary, options), [case for case in cases if case in counts.CASES]))
+    if remaining := [case for case in cases if case not in counts.CASES]:
+        # The cases cannot install packages, because their namespaces have no network.
+        install_packages()
+        outcomes += [run_case(case, binary, options) for case in remaining]
+        print(f"\n{applications.TABLE_HEAD}{''.join(outcome.table_rows for outcome in outcomes)}\n{applications.TABLE_NOTE}\n")
     failed = [outcome.case for outcome in outcomes if not outcome.has_passed]
     print(f"{len(cases) - len(failed)} of {len(cases)} cases passed")
     if failed:

@@ -5,7 +5,7 @@ import sys
 
 from kit import Dead, Failed, output_of
 
-from . import counts
+from . import applications, counts
 
 
 def main(case: str, binary: str, engine: str, seed: str) -> int:
@@ -14,7 +14,8 @@ def main(case: str, binary: str, engine: str, seed: str) -> int:
     output_of("ip", "link", "set", "lo", "up")
     chance = random.Random(f"{seed} {case}")
     try:
-        return 0 if counts.run(case, binary, engine, chance) else 1
+        has_passed = counts.run(case, binary, engine, chance) if case in counts.CASES else applications.run(case, binary, chance)
+        return 0 if has_passed else 1
     except (Dead, Failed) as failure:
         print(failure)
         return 1

@@ -35,8 +35,14 @@ os.environ["QUORATE_CONNECTION"] = "off"
 def home():
     """A temporary folder that goes away with the program (unless RELEASED_KEEP is set)."""
     path = tempfile.mkdtemp(prefix="released-", dir=os.environ.get("RELEASED_TMP"))
-    if not os.environ.get("RELEASED_KEEP"):
-        atexit.register(lambda: (_end_children(), shutil.rmtree(path, ignore_errors=True)))
+
+    @atexit.register
+    def remove():
+        # A program that has failed can set the variable itself, to keep its data.
+        if not os.environ.get("RELEASED_KEEP"):
+            _end_children()
+            shutil.rmtree(path, ignore_errors=True)
+
     return path
 
 

@@ -1,10 +1,11 @@
-// bullmq.js producer|worker|slow: BullMQ for `applications.py`, with default settings. `slow` runs one job until the input ends.
+// bullmq.js producer|worker|slow: BullMQ for `application.py`, with default settings. `slow` runs one job until the input ends.
 const { once } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, Worker } = require('bullmq');
 
 const { hostname, port } = new URL(process.env.REDIS_URL);
-const options = () => ({ connection: { host: hostname, port: Number(port) } });
+const sentinels = [...process.env.SENTINELS.matchAll(/([^,]+):(\d+)/g)].map((match) => ({ host: match[1], port: Number(match[2]) }));
+const options = () => ({ connection: sentinels.length > 0 ? { sentinels, name: 'jobs' } : { host: hostname, port: Number(port) } });
 const complain = (error) => console.log(`ERROR ${error.message}`);
 const openQueue = () => new Queue('mail', options()).on('error', complain);
 const startWorker = (perform) => new Worker('mail', perform, options()).on('error', complain);
@@ -14,7 +15,7 @@ const roles = {
     const queue = openQueue();
     for (;;) {
       const name = String(Date.now());
-      await queue.add(name, {}).then(() => console.log(`sent ${name}`), complain);
+      await queue.add(name, [Number(name)]).then(() => console.log(`sent ${name}`), complain);
       await sleep(200);
     }
   },

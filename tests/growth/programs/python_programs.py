@@ -1,4 +1,4 @@
-"""python_programs.py rq|celery|django producer|worker: the Python programs of `applications.py`, with default settings."""
+"""python_programs.py rq|celery|django producer|worker: the Python programs of `application.py`, with default settings."""
 
 import hashlib
 import os
@@ -7,6 +7,8 @@ import sys
 import time
 
 URL = os.environ["REDIS_URL"]
+DATABASE = int(URL.rpartition("/")[2])
+SENTINELS = [addr.split(":") for addr in os.environ["SENTINELS"].split(",") if addr]
 
 
 def note(event, detail):
@@ -20,7 +22,7 @@ def perform(job):
 
 def produce(send, pause):
     while True:
-        job = time.time_ns()
+        job = time.time_ns() // 1_000_000
         try:
             send(job)
             note("sent", job)
@@ -33,9 +35,11 @@ def run_rq(role):
     import redis
     import rq
 
-    queue = rq.Queue(connection=redis.Redis.from_url(URL))
+    connection = redis.Sentinel(SENTINELS).master_for("jobs", db=DATABASE) if SENTINELS else redis.Redis.from_url(URL)
+    queue = rq.Queue(connection=connection)
     if role == "producer":
-        produce(lambda job: queue.enqueue("python_programs.perform", job), 0.5)
+        # RQ forks for each job, and falls behind at higher rates on a busy host.
+        produce(lambda job: queue.enqueue("python_programs.perform", job), 1)
     rq.Worker([queue], connection=queue.connection).work()
 
 
@@ -43,6 +47,9 @@ def run_celery(role):
     import celery
 
     app = celery.Celery("jobs", broker=URL)
+    if SENTINELS:
+        app.conf.broker_url = ";".join(f"sentinel://{host}:{port}/{DATABASE}" for host, port in SENTINELS)
+        app.conf.broker_transport_options = {"master_name": "jobs"}
     task = app.task(name="perform")(perform)
     if role == "producer":
         produce(task.delay, 0.2)

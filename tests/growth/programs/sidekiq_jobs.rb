@@ -1,8 +1,15 @@
-# sidekiq_jobs.rb producer|worker: Sidekiq for `applications.py`, with default settings.
+# sidekiq_jobs.rb producer|worker: Sidekiq for `application.py`, with default settings.
 require "sidekiq"
 
 $stdout.sync = true
 Redis.silence_deprecations = true if defined?(Redis)
+
+sentinels = ENV["SENTINELS"].scan(/([^,]+):(\d+)/).map { |host, port| { host:, port: port.to_i } }
+unless sentinels.empty?
+  options = { url: "redis://jobs/#{File.basename(ENV["REDIS_URL"])}", sentinels: }
+  Sidekiq.configure_client { |config| config.redis = options }
+  Sidekiq.configure_server { |config| config.redis = options }
+end
 
 class Job
   include Sidekiq::Worker

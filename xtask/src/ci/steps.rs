@@ -219,6 +219,10 @@ fn slow_tests(binary: &str, seed: Option<u32>) -> Result<Vec<Step>, Box<dyn Erro
             "ruby -rsidekiq -ractive_support -e exit",
             "no Sidekiq or no Active Support: .ci/run install --full",
         ),
+        // `tests/jobs/run --controls` also measures Valkey, which no change to Quorate affects.
+        Step::lines("jobs", &["tests/jobs/run"])
+            .requires("ruby -rsidekiq -e exit", "no Sidekiq: .ci/run install --full")
+            .requires("unshare --net iptables --list-rules", "partitions need root and iptables"),
         Step::command(FIRST_IDLE, TestList::gate_processes().unlisted()),
         Step::command("guides", CommandLine::of(&["tests/guides/run", binary])),
         Step::lines("browser", &["tests/browser/run"]),
