@@ -95,5 +95,13 @@ class Application:
         """Waits until `event` happens to a job that was created after the time `since`."""
         until(f"{self.name} has {event} a new job", lambda: max(list(self.jobs[event]), default=0) > since * 1000, JOB_SECONDS_MAX)
 
+    def await_idle_worker(self) -> None:
+        until(f"{self.name} has no backlog", lambda: max(list(self.jobs["sent"])) in self.jobs["done"], JOB_SECONDS_MAX)
+
+    def received_at(self, job: int) -> str | None:
+        """Returns the time of the first line in which the worker mentions the job. RQ logs each job that it receives."""
+        found = re.search(rf"^(\S+) \w+ worker: .*\b{job}\b", self.log.read_text(), re.MULTILINE)
+        return found[1] if found else None
+
     def missing(self) -> list[int]:
         return sorted(set(self.jobs["sent"]) - set(self.jobs["done"]))

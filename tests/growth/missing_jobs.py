@@ -33,11 +33,13 @@ class MissingJob:
     application: str
     job: int
     keys: list[str]
+    received_at: str | None
     verdict: Verdict
 
     def __str__(self) -> str:
         location = f"in {', '.join(self.keys)}" if self.keys else "nowhere"
-        return f"{self.application} job {self.job}, sent at {clock(self.job / 1000)}, is {location}: {self.verdict.value}"
+        receipt = f" and received by the worker at {self.received_at}" if self.received_at else ""
+        return f"{self.application} job {self.job}, sent at {clock(self.job / 1000)}{receipt}, is {location}: {self.verdict.value}"
 
 
 def read_collections(connection: Resp, pattern: str) -> dict[str, list[bytes]]:
@@ -91,4 +93,5 @@ def drain(application: Application, node: Node, deaths: list[float]) -> list[Mis
         if BACKLOG_KEYS.intersection(locations[job]):
             return Verdict.BACKLOG
         return Verdict.IN_DELIVERY if any(was_in_delivery(job, done, death) for death in deaths) else Verdict.LOST
-    return [MissingJob(application.name, job, keys, verdict(job)) for job, keys in locations.items() if job not in done]
+    return [MissingJob(application.name, job, keys, application.received_at(job), verdict(job))
+            for job, keys in locations.items() if job not in done]

@@ -60,6 +60,7 @@ class Trial:
         healthy_since = time.time()
         for application in self.applications:
             application.await_job_since("done", healthy_since)
+            application.await_idle_worker()
 
     def inject(self, fault: str) -> None:
         if fault in ("partition", "stalled majority"):
