@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import enum
 import time
+from typing import Any
 
 from kit import Node, Resp, until
 
@@ -14,7 +15,7 @@ from .machines import clock
 BACKLOG_KEYS = {"queue:default", "retry", "celery", "rq:queue:default", "bull:mail:wait", "bull:mail:active"}
 # RQ and BullMQ store each job in a hash with this prefix, and only the job's ID in their lists.
 HASH_PREFIXES = {"rq": "rq:job:", "bullmq": "bull:mail:"}
-READS: dict[str, list[object]] = {"list": ["LRANGE", 0, -1], "zset": ["ZRANGE", 0, -1], "set": ["SMEMBERS"], "hash": ["HVALS"]}
+READS: dict[str, list[Any]] = {"list": ["LRANGE", 0, -1], "zset": ["ZRANGE", 0, -1], "set": ["SMEMBERS"], "hash": ["HVALS"]}
 # How long a worker may take to execute a job that it has fetched.
 EXECUTION_SECONDS_MAX = 10
 POLL_SECONDS = 2
