@@ -28,7 +28,7 @@ const ALLOWED: &[&str] = &[
     "docs/decisions/",
     "docs/internals/",
     "docs/reference/",
-    "tests/release/0.",
+    "tests/release/recordings.jsonl",
     "xtask/src/tidy/roles.rs",
 ];
 
