@@ -50,6 +50,7 @@
 
 #[doc(hidden)]
 pub mod address;
+pub mod api;
 mod audit;
 pub mod blocking;
 mod builder;
@@ -57,6 +58,7 @@ mod busy_threshold;
 mod channels;
 mod collections;
 mod end;
+pub mod env;
 mod errand;
 mod error;
 mod etcd;
@@ -92,9 +94,7 @@ pub use error::{Error, ErrorKind, OpenError};
 pub use kv::{Entry, Expected, Put, Revision, Swap};
 pub use listen::Listen;
 pub use node::Node;
-pub use quorate_api as api;
 pub use quorate_api::{Consistency, MemberPolicy, Reply, ReplyError, Status};
-pub use quorate_env as env;
 pub use quorate_env::Env;
 pub use quorate_env::local::{MemoryDisk, Network};
 pub use quorate_env::mux::Protocol;
