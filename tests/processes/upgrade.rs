@@ -2,13 +2,20 @@
 //! incompatible versions. The same binary plays every version, because test builds allow overriding
 //! the supported formats.
 
+use std::ops::RangeInclusive;
+
 use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::patience::{LONG, until};
 use crate::writer::Load;
 
-fn knows(cluster: &mut Cluster, node: usize, formats: &str) {
-    cluster.recipe_mut(node).variables =
-        vec![("QUORATE_TEST_FORMATS".to_owned(), formats.to_owned())];
+/// The newest format that the binary supports unless a test overrides its formats.
+const CURRENT: u64 = quorate_node::FORMATS.highest;
+/// The newest format of the simulated next version.
+const NEXT: u64 = CURRENT + 1;
+
+fn knows(cluster: &mut Cluster, node: usize, formats: RangeInclusive<u64>) {
+    let range = format!("{}-{}", formats.start(), formats.end());
+    cluster.recipe_mut(node).variables = vec![("QUORATE_TEST_FORMATS".to_owned(), range)];
 }
 
 fn format(cluster: &Cluster, node: usize) -> u64 {
@@ -23,7 +30,8 @@ fn raised(cluster: &Cluster, shard: usize) -> Option<String> {
         _ => line.contains(&format!("shard={shard}}}")),
     };
     let logs: String = (0..3).map(|node| cluster.log_text(node)).collect();
-    let lines = logs.lines().filter(|line| line.contains("the cluster writes format 6"));
+    let lines =
+        logs.lines().filter(|line| line.contains(&format!("the cluster writes format {NEXT}")));
     lines.filter(is_of_group).min().map(str::to_owned)
 }
 
@@ -39,38 +47,38 @@ fn each_shard_raises_its_format_after_the_root() {
     }
 }
 
-/// Takes three nodes to format 6 under writes, with one step back on the way.
+/// Takes three nodes to the next format under writes, with one step back on the way.
 #[track_caller]
 fn upgrade(cluster: &mut Cluster) {
     let load = Load::start(cluster, 3);
     load.go_on(30);
     for node in [0, 1] {
-        knows(cluster, node, "1-6");
+        knows(cluster, node, 1..=NEXT);
         assert_eq!(cluster.terminate(node).code(), Some(0));
         cluster.restart(node);
         cluster.wait_until_ready();
         load.go_on(30);
         assert_eq!(
             (0..3).map(|node| format(cluster, node)).max(),
-            Some(5),
+            Some(CURRENT),
             "one member knows only the old one"
         );
     }
     // So far there is a way back.
-    knows(cluster, 1, "1-5");
+    knows(cluster, 1, 1..=CURRENT);
     cluster.terminate(1);
     cluster.restart(1);
     cluster.wait_until_ready();
     load.go_on(30);
     for node in [1, 2] {
-        knows(cluster, node, "1-6");
+        knows(cluster, node, 1..=NEXT);
         cluster.terminate(node);
         cluster.restart(node);
         cluster.wait_until_ready();
     }
     until("all write the new format", LONG, || {
         let found: Vec<_> = (0..3).map(|node| format(cluster, node)).collect();
-        if found == [6, 6, 6] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [NEXT; 3] { Ok(()) } else { Err(format!("{found:?}")) }
     });
     load.go_on(30);
     let ledger = load.stop();
@@ -85,26 +93,27 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
 
     // Now there is no way back: not for a member, and not for a node that comes in.
     cluster.terminate(2);
-    knows(&mut cluster, 2, "1-5");
+    knows(&mut cluster, 2, 1..=CURRENT);
     cluster.restart(2);
     assert_eq!(cluster.wait_for_end(2, LONG).code(), Some(1));
     let text = cluster.log_text(2);
     assert!(
-        text.contains("the cluster writes format 6") && text.contains("run a newer version"),
+        text.contains(&format!("the cluster writes format {NEXT}"))
+            && text.contains("run a newer version"),
         "{text}"
     );
     let old = cluster.add(JoinMode::Join);
-    cluster.wait_for_log(old, "supports formats up to 5: run a newer version");
+    cluster.wait_for_log(old, &format!("supports formats up to {CURRENT}: run a newer version"));
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);
     // One that is too new is told to wait for a version in between.
     let first = cluster.addr(0).to_owned();
     let new = cluster.plan(&["--join", &first]);
-    knows(&mut cluster, new, "7-8");
+    knows(&mut cluster, new, NEXT + 1..=NEXT + 2);
     cluster.restart(new);
-    cluster.wait_for_log(new, "at least format 7");
+    cluster.wait_for_log(new, &format!("at least format {}", NEXT + 1));
     cluster.kill(&[new]);
-    knows(&mut cluster, 2, "1-6");
+    knows(&mut cluster, 2, 1..=NEXT);
     cluster.restart(2);
     cluster.wait_for_voters(3);
 }

@@ -219,8 +219,9 @@ impl Operator {
 
     /// Restarts the members one by one as a release that supports a newer cluster format.
     fn upgrade(&mut self) {
+        let next_format = quorate_node::FORMATS.highest + 1;
         for node in 0..NODES {
-            let formats = ("QUORATE_TEST_FORMATS".to_owned(), "1-6".to_owned());
+            let formats = ("QUORATE_TEST_FORMATS".to_owned(), format!("1-{next_format}"));
             self.cluster.recipe_mut(node).variables = vec![formats];
         }
         for node in self.cluster.running() {

@@ -9,7 +9,7 @@ use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
 use crate::costs::counting::{Cost, Counting};
 
 /// The newest cluster format: older ones must write as they always did.
-const FORMAT: u8 = 5;
+const FORMAT: u8 = 6;
 
 pub(crate) struct Data {
     keyspace: Keyspace,
