@@ -16,6 +16,7 @@ mod v0_1_0;
 mod v0_2_0;
 mod v0_3_0;
 mod v0_4_0;
+mod v0_5_0;
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};

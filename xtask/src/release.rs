@@ -10,7 +10,7 @@ use crate::optimized;
 use crate::outcome::{Outcome, Verdict};
 
 /// The commit of the last release.
-const RELEASED: &str = "b901d0c6";
+const RELEASED: &str = "3c7b5cab";
 /// Needs a clean checkout, because files that are not committed will not be published.
 pub(crate) const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim \
      --exclude quorate-processes --exclude quorate-workspace-hack --exclude xtask";
