@@ -5,6 +5,7 @@ The same for the backups and archived logs in tests/data/archives, and for the s
 
 One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
 
+check_stored.py BINARY PREFIX: checks only the cases whose name starts with PREFIX, such as 3c7b5cab/shards.
 check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
 check_stored.py --shards BINARY FOLDER: stores a sharded cluster of each engine, with encrypted backups, in the new FOLDER.
 check_stored.py --archive BINARY FOLDER: makes a backup and an archived log of every command in the new FOLDER."""
@@ -14,6 +15,7 @@ import hashlib
 import json
 import os
 import shutil
+import struct
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -31,8 +33,12 @@ KEEP_HISTORY = ["--history-time", "36500d"]
 # `stopped` and `killed` have every type, small and large; `stopped` also has a backup. `commands` is a log of every
 # command, of which only the digest is compared.
 CASES = [(engine, kind) for engine in ENGINES for kind in ("stopped", "killed", "commands")]
-SHARDS = 3
+# Even with --force, a split by prefix or database first watches the traffic, for one minute by default.
+SPLIT_AT_ONCE = ["--yes", "--force", "--watch", "1ms"]
 Command = Sequence[str | bytes | float]
+SEARCHES: list[Command] = [
+    ("orders", "@state:{paid}"), ("orders", "@count:[10 (20]"), ("orders", "@name:cups"), ("people", "@city:{c3}"),
+    ("orders", "*=>[KNN 3 @v $q AS d]", "PARAMS", 2, "q", struct.pack("<2f", 7.2, 1))]
 
 
 def send(link: Resp, commands: Iterable[Command]) -> None:
@@ -62,6 +68,25 @@ def collections(name: str, size: int) -> Iterator[Command]:
     yield "PEXPIREAT", f"set:{name}", FAR_MS
 
 
+def orders(numbers: range) -> Iterator[Command]:
+    for n in numbers:
+        document: object = {"state": ("open", "paid")[n % 2], "count": n, "name": ("cup", "green tea", "Käse")[n % 3], "v": [n, 1.0],
+                            "rest": [None, True, -2**63, 0.1, {"": []}]}
+        yield "JSON.SET", f"order:{n}", "$", json.dumps(document)
+
+
+def documents() -> Iterator[Command]:
+    """Creates one index after its documents, and one index before its hashes."""
+    yield from orders(range(40))
+    yield ("FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA $.state AS state TAG $.count AS count NUMERIC $.name AS name TEXT "
+           "$.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2").split()
+    yield "FT.CREATE", "people", "ON", "HASH", "PREFIX", 1, "person:", "SCHEMA", "city", "TAG"
+    for n in range(20):
+        yield "HSET", f"person:{n}", "city", f"c{n % 7}"
+    yield "JSON.SET", "large document", "$", json.dumps({f"member {n}": [n] * 9 for n in range(5000)})
+    yield "PEXPIREAT", "order:3", FAR_MS
+
+
 def fill(node: Node, large: int = 9000) -> None:
     link = node.resp()
     send(link, [*collections("small", 8), *collections("middle", 300), *collections("large", large)])
@@ -81,6 +106,8 @@ def fill(node: Node, large: int = 9000) -> None:
         ("VKV.PUT", "/service/leader", "first", "LEASE", 7), ("VKV.PUT", "/service/gone", "x", "LEASE", 8), ("VKV.LEASE", "REVOKE", 8),
         ("VKV.PUT", b"/bytes \x00\xff", bytes(range(256)) * 4000), ("VKV.DEL", "/registry/06", "PREFIX"),
         ("VKV.TXN", "IF", "/lock", "CREATE", "=", 0, "THEN", "PUT", "/lock", "me", "LEASE", 7, "THEN", "DEL", "/registry/0001")])
+    send(link, [*documents(), *[("SET", f"cache:{n}", n) for n in range(20)]])
+    output_of(node.binary, "cache", "add", "--prefix", "cache:", "--addr", node.addr)
 
 
 def changes(name: str) -> Iterator[Command]:
@@ -140,7 +167,8 @@ def content(link: Resp, key: bytes, kind: str) -> object:
         return link.must("XRANGE", key, "-", "+"), link.must("XINFO", "GROUPS", key)[0][:8], pending
     if kind == "set":
         return sorted(link.must("SMEMBERS", key))
-    words = {"string": ("GET", key), "list": ("LRANGE", key, 0, -1), "zset": ("ZRANGE", key, 0, -1, "WITHSCORES")}
+    words = {"string": ("GET", key), "list": ("LRANGE", key, 0, -1), "zset": ("ZRANGE", key, 0, -1, "WITHSCORES"),
+             "ReJSON-RL": ("JSON.GET", key)}
     return link.must(*words[kind])
 
 
@@ -174,6 +202,19 @@ def read_format_3(node: Node) -> dict[str, Any]:
     asked = [("AUTH", "patroni", "sesame"), ("VKV.RANGE", "/service/leader"), ("VKV.RANGE", "/lock")]
     found["user of versioned keys"] = ["NOPERM" in repr(link(*words)) for words in asked]
     return found
+
+
+def read_format_5(node: Node) -> dict[str, Any]:
+    link = node.resp()
+    found: dict[str, Any] = {"caches": prefixes_of(request_json(node, "/v1/cluster/caches"))}
+    for search in SEARCHES:
+        count, *keys = link.must("FT.SEARCH", *search, "NOCONTENT", "LIMIT", 0, 1000, "DIALECT", 2)
+        found[f"search {search[1]!r}"] = [count, hashed(sorted(keys))]
+    return found
+
+
+def prefixes_of(listing: dict[str, Any]) -> list[str]:
+    return [f"{row['database']} {row['prefix']}" for row in listing["prefixes"]]
 
 
 def unpack(data: str, name: str) -> str:
@@ -211,7 +252,7 @@ def make(binary: str, data: str) -> None:
                 send_every_command(node)
             else:
                 fill(node)
-                manifest[name] = read(node) | read_format_3(node)
+                manifest[name] = read(node) | read_format_3(node) | read_format_5(node)
             if kind == "stopped":
                 with open(os.path.join(folder, "backup"), "wb") as backup:
                     backup.write(http_("GET", node.port, "/v1/backup").body)
@@ -232,6 +273,8 @@ def send_other_entries(binary: str, node: Node) -> None:
     link.must("RPUSH", "awaited", "element")
     link.must("EVAL", "for n = 1, 20000 do redis.call('SADD', 'to stage', n) end", 0)
     link.must("SUNIONSTORE", "staged", "to stage")
+    send(link, documents())
+    link.must("RESTORE", "order:restored", 0, link.must("DUMP", "order:1"))
     link.must("SET", "expires", "v", "PX", 1)
     link.must("VKV.LEASE", "GRANT", 2, "ID", 77)
     link.must("VKV.PUT", "leased", "v", "LEASE", 77)
@@ -240,6 +283,8 @@ def send_other_entries(binary: str, node: Node) -> None:
     for method, path, body, headers in (
         ("PUT", "/v1/kv/once", b"v", {"Idempotency-Key": "once"}),
         ("DELETE", "/v1/kv/once", None, None),
+        ("POST", "/v1/cluster/caches/add", b'{"prefixes": [{"database": 0, "prefix": "a:"}, {"database": 0, "prefix": "b:"}]}', None),
+        ("POST", "/v1/cluster/caches/remove", b'{"prefixes": [{"database": 0, "prefix": "a:"}]}', None),
         ("POST", "/v3/auth/role/add", b'{"name": "role"}', None),
         ("POST", "/v3/maintenance/alarm", b'{"action": "ACTIVATE", "alarm": "NOSPACE"}', None),
         ("POST", "/v3/maintenance/alarm", b'{"action": "DEACTIVATE", "alarm": "NOSPACE"}', None),
@@ -280,12 +325,16 @@ def request_json(node: Node, path: str, body: dict[str, Any] | None = None) -> A
     return {name: value for name, value in response.json().items() if name != "header"}
 
 
-def read_sharded(node: Node) -> dict[str, Any]:
+def read_sharded(node: Node, has_format_5: bool = True) -> dict[str, Any]:
     """Reads the state that a backup of a sharded cluster preserves."""
     found = read(node) | read_format_3(node)
-    found["slots"] = request_json(node, "/v1/cluster/shards/changes")["slots"]
+    layout = request_json(node, "/v1/cluster/shards/changes")
+    found["slots"] = layout["slots"]
     found["role"] = request_json(node, "/v3/auth/role/get", {"role": "services"})
     found["roles of a user"] = request_json(node, "/v3/auth/user/get", {"name": "operator"})
+    if has_format_5:
+        found |= read_format_5(node)
+        found["namespaces"] = [[prefixes_of(namespace), namespace["shards"]] for namespace in layout["namespaces"]]
     return found
 
 
@@ -313,9 +362,9 @@ def archived_flushes(binary: str, folder: str) -> list[str]:
     return [line.split()[0] for line in lines.decode().splitlines()]
 
 
-def replay_shards(binary: str, folder: str) -> dict[str, Any]:
+def replay_shards(binary: str, folder: str, count: int) -> dict[str, Any]:
     """Replays the log of the root group and of each shard."""
-    shards = {f"shard {number}": replay(binary, folder, "--shard", str(number)) for number in range(1, SHARDS + 1)}
+    shards = {f"shard {number}": replay(binary, folder, "--shard", str(number)) for number in range(1, count + 1)}
     return {"root": replay(binary, folder), **shards}
 
 
@@ -329,7 +378,9 @@ def make_sharded(binary: str, data: str, engine: str) -> dict[str, Any]:
     until("a backup", lambda: glob.glob(os.path.join(glob.escape(backups), "*.qbk*")))
     # Smaller than in the other cases, because encrypted files do not compress.
     fill(node, large=1500)
-    for line in (f"shard grow {SHARDS} --force", "shard balance", "config set max-memory 777mb",
+    for line in ("split --prefix order:", "split --database 5", "grow 2 --prefix cache:"):
+        output_of(binary, "shard", *line.split(), *SPLIT_AT_ONCE, "--addr", node.addr)
+    for line in ("shard balance", "config set max-memory 777mb",
                  "member policy --voters 5 --replace-after 7m --forget-after 2d --lead-in a --vote-in a,b"):
         output_of(binary, *line.split(), "--addr", node.addr)
     request_json(node, "/v3/auth/role/add", {"name": "services"})
@@ -339,15 +390,17 @@ def make_sharded(binary: str, data: str, engine: str) -> dict[str, Any]:
     output_of(binary, "backup", "create", backups + "/", *key_flag(kept), "--addr", node.addr)
     # A restore finds these writes only in the archive.
     send(node.resp(), [*collections("after the backup", 8), *[("SET", f"after the backup {n}", n) for n in range(20)]])
+    send(node.resp(), [*orders(range(40, 50)), ("JSON.SET", "order:0", "$.state", '"paid"'), ("JSON.DEL", "order:11")])
     request_json(node, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"})
     expected: dict[str, Any] = {"contents": read_sharded(node), "configuration": read_configuration(node)}
+    count = len(expected["contents"]["slots"])
     node.kill()
     output_of("cp", "-a", "--sparse=always", node.dir, kept)
     node.start(*flags).ready().resp().must("FLUSHALL")
-    until("the flush of every shard is archived", lambda: len(archived_flushes(binary, kept)) >= SHARDS)
+    until("the flush of every shard is archived", lambda: len(archived_flushes(binary, kept)) >= count)
     node.stop()
     output_of("tar", "-I", "zstd -19", "--sparse", "-cf", os.path.join(data, engine + ".tar.zst"), "-C", kept, ".")
-    return expected | {"digests": replay_shards(binary, kept), "flushes": archived_flushes(binary, kept)}
+    return expected | {"digests": replay_shards(binary, kept, count), "flushes": archived_flushes(binary, kept)}
 
 
 def make_shards(binary: str, data: str) -> None:
@@ -378,7 +431,7 @@ def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
         node.start(*KEEP_HISTORY).ready()
         if kind != "commands":
             wanted = load(data, "manifest.json")[name]
-            found = read(node) | (read_format_3(node) if "history" in wanted else {})
+            found = read(node) | (read_format_3(node) if "history" in wanted else {}) | (read_format_5(node) if "caches" in wanted else {})
             # A restore compacts the history.
             yield from differences(where, wanted, found | {"history": wanted.get("history")} if where else found)
         node.kill()
@@ -391,7 +444,7 @@ def check_split(binary: str, data: str, engine: str) -> Iterator[str]:
     wanted = read(node)
     until("the format is raised", lambda: http_("GET", node.port, "/v1/node").json()["format"] >= 5)
     # A node that has just started refuses a split until it has measured its free space.
-    until("the split", lambda: output_of(binary, "shard", "split", "--database", "5", "--yes", "--force", "--addr", node.addr) is not None)
+    until("the split", lambda: output_of(binary, "shard", "split", "--database", "5", *SPLIT_AT_ONCE, "--addr", node.addr) is not None)
     yield from differences("after the split, ", wanted, read(node))
     node.kill()
     yield from differences("after the split and a restart, ", wanted, read(node.start().ready()))
@@ -404,9 +457,10 @@ def check_archive(binary: str, place: str, engine: str) -> Iterator[str]:
 
 def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
     folder, wanted, other = unpack(data, engine), load(data, "manifest.json")[engine], other_engine(engine)
-    yield from differences("after a replay, ", wanted["digests"], replay_shards(binary, folder))
+    yield from differences("after a replay, ", wanted["digests"], replay_shards(binary, folder, len(wanted["contents"]["slots"])))
+    has_format_5 = "caches" in wanted["contents"]
     node = sharded_node(binary, folder, engine).start().ready()
-    yield from differences("", wanted["contents"] | wanted["configuration"], read_sharded(node) | read_configuration(node))
+    yield from differences("", wanted["contents"] | wanted["configuration"], read_sharded(node, has_format_5) | read_configuration(node))
     node.kill()
 
     yield from differences("in the archive, ", {"flushes": wanted["flushes"]}, {"flushes": archived_flushes(binary, folder)})
@@ -416,7 +470,7 @@ def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
     node = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
     output_of(binary, "backup", "restore", *source, "--before", wanted["flushes"][0], "--id", "r1", "--data-dir", node.dir)
     # A restore compacts the history.
-    found = read_sharded(node.start().ready()) | {"history": wanted["contents"]["history"]}
+    found = read_sharded(node.start().ready(), has_format_5) | {"history": wanted["contents"]["history"]}
     yield from differences(f"restored into {other}, ", wanted["contents"], found)
     node.kill()
 
@@ -430,7 +484,7 @@ def folders_in_data(pattern: str) -> list[tuple[str, str]]:
     return [(name, os.path.join(data, name)) for name in names]
 
 
-def check(binary: str) -> bool:
+def check(binary: str, prefix: str = "") -> bool:
     # The checks are generators, so each one starts when a worker thread consumes it. The longest come first.
     checks: dict[str, Iterator[str]] = {}
     for pattern, check_folder in (("*/shards", check_sharded), ("archives/*", check_archive)):
@@ -440,6 +494,9 @@ def check(binary: str) -> bool:
         checks |= {f"{name}, split, {engine}": check_split(binary, folder, engine) for engine in ENGINES}
     for name, folder in folders_in_data("*/types"):
         checks |= {f"{name}/{engine}-{kind}": check_case(binary, folder, engine, kind) for engine, kind in CASES}
+    checks = {name: case for name, case in checks.items() if name.startswith(prefix)}
+    if not checks:
+        sys.exit(f"FAILED: no case starts with {prefix}: specify a path relative to tests/data")
 
     def findings(name: str) -> list[str]:
         try:
@@ -464,8 +521,8 @@ def main() -> None:
             make_shards(os.path.abspath(binary), os.path.abspath(data))
         case ["--archive", binary, data]:
             make_archive(os.path.abspath(binary), os.path.abspath(data))
-        case [binary] if not binary.startswith("-"):
-            sys.exit(not check(os.path.abspath(binary)))
+        case [binary, *prefix] if len(prefix) <= 1 and not binary.startswith("-"):
+            sys.exit(not check(os.path.abspath(binary), *prefix))
         case _:
             sys.exit(__doc__)
 
