@@ -104,7 +104,9 @@ fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
     let (number, commit) = version.split_once('+').unwrap_or((version, ""));
     assert_eq!(number, env!("CARGO_PKG_VERSION"));
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert!(!root.join("tests/release").join(number).exists(), "{number} is released");
+    let recordings = std::fs::read_to_string(root.join("tests/release/recordings.jsonl")).unwrap();
+    let releases: Vec<String> = serde_json::from_str(recordings.lines().next().unwrap()).unwrap();
+    assert!(!releases.iter().any(|release| release == number), "{number} is released");
     // Sources without git have no commit.
     let known = Command::new("git").args(["--git-dir=.git", "rev-parse", "HEAD"]).output();
     if known.is_ok_and(|known| known.status.success()) {

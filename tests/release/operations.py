@@ -19,14 +19,14 @@ class Transcript:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.responses: dict[str, Any] = {}
+        self.variables = {**os.environ, "QUORATE_ADDR": node.addr}
 
     def add(self, name: str, response: Any) -> None:
         assert name not in self.responses, f"{name} occurs twice"
         self.responses[name] = response
 
     def run(self, line: str, *extra: str) -> tuple[int, bytes]:
-        env = {**os.environ, "QUORATE_ADDR": self.node.addr}
-        code, output, _ = run(self.node.binary, *shlex.split(line), *extra, cwd=os.path.dirname(self.node.dir), env=env)
+        code, output, _ = run(self.node.binary, *shlex.split(line), *extra, cwd=os.path.dirname(self.node.dir), env=self.variables)
         return code, output
 
     def exit_code(self, line: str) -> None:
