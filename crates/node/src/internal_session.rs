@@ -34,7 +34,7 @@ impl<T> InternalSession<T> {
     pub(crate) fn begin(&mut self, replica: &mut Replica, call: &OwnedCall, context: T) {
         assert!(self.is_idle(), "one command at a time");
         let session = replica.open_session();
-        replica.submit(&session, &call.as_call());
+        replica.submit_internal(&session, &call.as_call());
         self.0 = Some((session, context));
     }
 

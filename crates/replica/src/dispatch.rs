@@ -35,8 +35,25 @@ const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported i
     that writes or watches keys; send them outside the transaction";
 
 impl Replica {
-    /// Takes one command in.
+    /// Takes one command of a client in.
     pub fn submit(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
+        // The router of a sharded node sends its internal commands through a client session.
+        if self.is_stale(pipeline, call.consistency)
+            && !call.spec.asked_for(call.args).is_write()
+            && !call.spec.flags.has(Flags::INTERNAL)
+        {
+            self.reads.freshness.record_read();
+        }
+        self.submit_internal(pipeline, call);
+    }
+
+    fn is_stale(&self, pipeline: &Pipeline, requested: Consistency) -> bool {
+        matches!(self.consistency(pipeline, requested), Consistency::Stale { .. })
+    }
+
+    /// Takes a command in that the node itself issues. Unlike a client's stale read, the command
+    /// does not subscribe this node to the leader's commit notifications.
+    pub fn submit_internal(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
         if let Some(refusal) = self.refusal(call.db, call.spec, call.args) {
             return pipeline.refuse(refusal);
         }
@@ -78,6 +95,9 @@ impl Replica {
         let reads = transaction.watches.is_empty() && calls.iter().all(is_read);
         let args = calls.iter().map(|call| call.args.as_args().len()).sum();
         let kind = if reads {
+            if self.is_stale(pipeline, Consistency::Configured) {
+                self.reads.freshness.record_read();
+            }
             let is_writing = pipeline.is_writing();
             let read_cost = calls.iter().fold(ReadCost::Keys, |so_far, call| {
                 let of_call = call.args.as_args();

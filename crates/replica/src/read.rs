@@ -9,6 +9,7 @@ pub(crate) mod deferred;
 pub(crate) mod follow;
 pub(crate) mod followers;
 pub(crate) mod forwarded_reads;
+mod freshness;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
@@ -64,7 +65,7 @@ impl Reads {
                 self.gather_leased(batch);
             }
         }
-        if let Some(batch) = self.take_immediate() {
+        if let Some(batch) = self.take_due_immediate(on) {
             let now_ms = on.now_ms();
             self.execute(on, scripts, batch, now_ms)?;
             any = true;
@@ -76,6 +77,17 @@ impl Reads {
             any = true;
         }
         Ok(self.serve_overtaking(on, scripts, queue)? || any)
+    }
+
+    /// Takes the reads that need no read index, unless they are waiting for recent entries.
+    fn take_due_immediate(&mut self, on: &mut Local) -> Option<ReadBatch> {
+        // An indexed read may be a later read of the same session, and must not run first.
+        let may_wait = !self.immediate.is_empty() && self.indexed.is_empty();
+        if may_wait && self.freshness.should_wait(on) {
+            return None;
+        }
+        self.freshness.end_wait(on);
+        self.take_immediate()
     }
 
     /// Executes `batch` on the applied state. Expiry is judged at `now_ms`.
@@ -191,6 +203,7 @@ impl Reads {
                 on.answer_all(batch.waiters, &on.no_leader());
             }
         }
+        self.freshness.on_tick(on);
         self.deferred.on_tick(on);
         self.forwarded.on_tick(on);
         self.repeat_question(on);

@@ -160,6 +160,7 @@ impl Replica {
                 reads.read_answered(on, (from, number), index, now_ms);
             }
             Frame::Committed { index, term } => {
+                on.links.commits.record_announcement(index);
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
             }
             Frame::Watching => on.links.commits.add_watching(from, on.env.clock.now()),

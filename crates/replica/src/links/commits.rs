@@ -19,6 +19,8 @@ pub(crate) struct Commits {
     watching: BTreeMap<NodeId, (Mono, Index)>,
     /// Which leader this node has last asked for all commits, and when.
     asked: Option<(NodeId, Mono)>,
+    /// The last commit index that the leader has announced since this node began to ask.
+    announced: Option<Index>,
 }
 
 impl Commits {
@@ -44,6 +46,14 @@ impl Commits {
         self.asked.is_some()
     }
 
+    pub(crate) fn announced(&self) -> Option<Index> {
+        self.announced
+    }
+
+    pub(crate) fn record_announcement(&mut self, index: Index) {
+        self.announced = self.announced.max(Some(index));
+    }
+
     /// `node` has asked for all commits.
     pub(crate) fn add_watching(&mut self, node: NodeId, now: Mono) {
         self.watching.entry(node).or_default().0 = now;
@@ -59,6 +69,9 @@ impl Commits {
         let holds =
             |(asked, at): (NodeId, Mono)| asked == leader && now.since(at) < WATCHING_TIME / 2;
         let is_due = !self.asked.is_some_and(holds);
+        if self.asked.is_none_or(|(asked, _)| asked != leader) {
+            self.announced = None;
+        }
         if is_due {
             self.asked = Some((leader, now));
         }

@@ -64,7 +64,7 @@ impl Follow {
         let until = read.patience.ends(replica.now().0).map(Mono);
         let (calls, ahead) = (read.questions(), pipeline.outstanding());
         let stage = if calls.is_empty() {
-            replica.submit(pipeline, &read.call.as_call());
+            replica.submit_internal(pipeline, &read.call.as_call());
             Stage::Reading
         } else {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });

@@ -14,6 +14,7 @@ use quorate_env::Mono;
 
 use crate::read::deferred::DeferredReads;
 use crate::read::forwarded_reads::ForwardedReads;
+use crate::read::freshness::Freshness;
 use crate::read::overtaking::Overtaking;
 use crate::read::window::Window;
 use crate::scale::SharedScale;
@@ -109,6 +110,8 @@ pub(crate) struct Reads {
     /// Executed at the end of this turn. They needed no round when they arrived, and that stays
     /// true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
+    /// On a follower, briefly delays `immediate` until recent entries are applied.
+    pub(crate) freshness: Freshness,
     /// Executed at the end of this turn if the lease holds then. Each arrived when all committed
     /// entries were applied. A lease that holds later in the same term held then, too, so one check
     /// serves all.

@@ -345,8 +345,9 @@ impl Replica {
     }
 
     /// Forwards reads that would wait in vain, and answers those that members have forwarded.
+    /// Returns true if there was work, or if waiting stale reads have become due.
     pub fn pass_reads(&mut self, cx: &mut Context<'_>) -> bool {
-        self.reads.pass(&self.local, cx)
+        self.reads.pass(&self.local, cx) | self.reads.freshness.poll_timeout(cx)
     }
 
     /// A piece of the leader's snapshot. True if `Effect::PieceTaken` follows.

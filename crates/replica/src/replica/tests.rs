@@ -3,6 +3,7 @@
 mod cluster;
 mod ownership;
 mod scripts;
+mod stale_reads;
 mod world;
 
 use std::sync::Arc;
