@@ -75,6 +75,7 @@ mod partition;
 mod patience;
 mod pause;
 mod power_loss;
+mod presentation;
 mod process;
 mod pubsub;
 mod quorate;

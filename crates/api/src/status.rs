@@ -165,6 +165,10 @@ pub struct Status {
     pub other_clusters: Option<String>,
     /// On the leader: the last node whose join request was recently rejected, and the reason.
     pub rejected_join: Option<String>,
+    /// The effective value of `always-primary`: this node's setting, or else the cluster's.
+    pub is_always_primary: bool,
+    /// The effective value of `cluster-direct-routing`: this node's setting, or else the cluster's.
+    pub has_direct_routing: bool,
     /// Describes the members that cannot catch up, the cause and a remedy. The leader sends this
     /// text to all members.
     pub not_catching_up: Option<String>,

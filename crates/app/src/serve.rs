@@ -77,6 +77,7 @@ pub(crate) fn run_in(
     let (stored, mut warnings) = on_disk.still_holding(&base);
     let layers = stored.over(&base);
     warnings.extend(layers.warnings());
+    warnings.extend(crate::settings::http_hosts::warnings(&layers));
     let settings = Settings::check(&layers)?;
     if layers.is_on("print-config")? {
         out.write_all(layers.as_toml().as_bytes())?;
@@ -149,7 +150,12 @@ fn layers(
     flags: Layer,
     variable: impl Fn(&str) -> Option<std::ffi::OsString>,
 ) -> Result<Layers, Failure> {
-    let env = Layer::of_env(SERVE, &variable)?;
+    let mut env = Layer::of_env(SERVE, &variable)?;
+    // The Helm chart sets both variables, because an image of version 0.5.0 knows only the second.
+    let is_on = |name| env.get(name).map(crate::settings::layers::truth) == Some(Ok(true));
+    if is_on("initial-always-primary") && is_on("always-primary") {
+        env.remove("always-primary");
+    }
     let config = flags.get("config").or(env.get("config"));
     let file = config.map(|name| file::read(&[SERVE, FOR_TOOLS], name)).transpose()?;
     let credentials = variable("CREDENTIALS_DIRECTORY").map(|dir| credentials::layer(dir.as_ref()));

@@ -6,6 +6,7 @@
 pub(crate) mod audit;
 pub(crate) mod cluster_wide;
 pub(crate) mod file;
+pub(crate) mod http_hosts;
 pub(crate) mod layers;
 pub(crate) mod listeners;
 pub(crate) mod live;
@@ -188,6 +189,9 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
         server.node.unix_socket_mode = mode;
     }
     server.node.always_primary = layers.is_on("always-primary")?;
+    server.node.inherits_always_primary = layers.get("always-primary").is_none();
+    server.node.initial_always_primary = layers.is_on("initial-always-primary")?;
+    server.node.inherits_direct_routing = layers.get("cluster-direct-routing").is_none();
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     server.node.cluster_direct_routing = layers.is_on("cluster-direct-routing")?;
     if let Some(name) = layers.parse("master-name", id)? {

@@ -65,6 +65,7 @@ impl Member {
             addr: config.client_addr.clone(),
             role: Role::Waiting,
             loading: true,
+            is_always_primary: config.always_primary,
             engine: config.cellar.kind().name(),
             ..Status::default()
         };

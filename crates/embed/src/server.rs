@@ -563,8 +563,6 @@ fn resp_options(node: &Config) -> quorate_resp::Options {
         version: node.version.to_owned(),
         master_name: node.master_name.clone(),
         is_cluster_mode: node.cluster_mode,
-        has_direct_routing: node.cluster_direct_routing,
-        is_always_primary: node.always_primary,
         consistency: node.consistency,
         ..quorate_resp::Options::default()
     }

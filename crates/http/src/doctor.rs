@@ -6,6 +6,7 @@ mod cpu;
 mod eviction;
 mod finding;
 mod placement;
+mod presentation;
 mod report;
 pub mod rules;
 mod shard;

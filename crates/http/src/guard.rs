@@ -1,7 +1,7 @@
 //! Checks a request's `Host` header, credentials and origin before routing. Order matters: a
 //! request with a disallowed host name must not learn the results of the other checks.
 
-mod authority;
+pub(crate) mod authority;
 mod host;
 mod login;
 mod origin;

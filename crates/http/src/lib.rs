@@ -59,6 +59,7 @@ mod versioned;
 mod tests;
 
 pub use connection::{Refusal, serve, serve_probe, turn_away};
+pub use guard::authority::is_valid_host;
 pub use mount::{BodyError, Mount, Mounted, MountedAnswer, UnreadBody};
 pub use options::{Certificates, Options};
 pub use page::{Denial, Page};

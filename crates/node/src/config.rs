@@ -89,6 +89,13 @@ pub struct Config {
     /// Whether this node reports itself to Redis clients as a primary without replicas, even as a
     /// follower. Use the same value on every member.
     pub always_primary: bool,
+    /// Whether the value stored in the cluster applies if `always_primary` is false.
+    pub inherits_always_primary: bool,
+    /// Whether the value stored in the cluster applies if `cluster_direct_routing` is false.
+    pub inherits_direct_routing: bool,
+    /// The value of `always_primary` to store in a cluster that is new, or upgraded from version
+    /// 0.5.0.
+    pub initial_always_primary: bool,
     /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
     /// The version shown in INFO, metrics and the audit log. It defaults to this crate's version,
@@ -287,6 +294,9 @@ impl Config {
             cluster_mode: false,
             cluster_direct_routing: false,
             always_primary: false,
+            inherits_always_primary: true,
+            inherits_direct_routing: true,
+            initial_always_primary: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),

@@ -33,6 +33,7 @@ mod membership;
 mod node;
 mod open;
 mod outcome;
+mod presentation;
 mod pubsub;
 mod registration;
 mod requests;

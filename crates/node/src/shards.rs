@@ -172,8 +172,9 @@ impl Node {
 
     /// Returns true if this node directs Redis Cluster clients to the leader of each shard.
     pub fn routes_directly(&self) -> bool {
-        let Driver { local, .. } = &*self.driver.borrow();
-        local.config.cluster_mode && local.config.cluster_direct_routing
+        let Driver { local, replica, .. } = &*self.driver.borrow();
+        local.config.cluster_mode
+            && crate::presentation::of_node(&local.config, replica).has_direct_routing
     }
 
     /// Derives the configuration of this node's member of `shard` from the root group's
@@ -424,6 +425,7 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), Stop> {
         // identical states.
         format: layout.initial_format.unwrap_or(FIRST_FORMAT),
         shards: Some(ShardRecord::Shard(owner.clone())),
+        presentation: None,
     };
     bootstrap_cluster(local, replica, &mut membership.addresses, first, *own)
         .map_err(|error| Stop(error.to_string()))

@@ -4,6 +4,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
+use quorate_replica::presentation::{PRESENTATION_FORMAT, Presentation};
 use quorate_replica::shards::ShardRecord;
 use quorate_replica::{Replica, Stop};
 
@@ -19,6 +20,7 @@ pub(crate) struct FirstState<'a> {
     pub(crate) members: &'a [(NodeId, Member)],
     pub(crate) format: u64,
     pub(crate) shards: Option<ShardRecord>,
+    pub(crate) presentation: Option<Presentation>,
 }
 
 impl<'a> FirstState<'a> {
@@ -31,7 +33,11 @@ impl<'a> FirstState<'a> {
     ) -> Self {
         let shards = local.config.sharding.shards();
         let shards = (shards != 0).then(|| ShardRecord::of_root(shards, members, format));
-        Self { cluster, members, format, shards }
+        // Several initial members must create identical states even if their settings differ, so
+        // their first leader stores the presentation instead.
+        let presentation = (members.len() == 1 && format >= PRESENTATION_FORMAT)
+            .then(|| crate::presentation::initial(&local.config));
+        Self { cluster, members, format, shards, presentation }
     }
 }
 
@@ -71,7 +77,9 @@ pub(crate) fn bootstrap_cluster(
     first: FirstState<'_>,
     node: NodeId,
 ) -> Result<(), StartError> {
-    replica.bootstrap(first.members, first.format, first.shards).map_err(StartError::Snapshot)?;
+    replica
+        .bootstrap(first.members, first.format, first.shards, first.presentation)
+        .map_err(StartError::Snapshot)?;
     // Order matters: save the node ID in the identity file only after the initial state is durable.
     let mut identity = local.identity.clone();
     identity.cluster = first.cluster;

@@ -25,6 +25,7 @@ pub(crate) fn status(
     addresses: &AddressBook,
     health: &Health,
 ) -> Status {
+    let presentation = crate::presentation::of_node(&local.config, replica);
     let mut status = Status {
         id: local.identity.name.clone(),
         node: replica.node().0,
@@ -34,6 +35,8 @@ pub(crate) fn status(
         last_leader: health.isolation.last_leader().map_or(0, |leader| leader.0),
         leader_changes: health.isolation.leader_changes,
         is_cut_off: health.isolation.is_cut_off(),
+        is_always_primary: presentation.is_always_primary,
+        has_direct_routing: presentation.has_direct_routing,
         ..replica.status()
     };
     if local.identity.cluster.0 != 0 {

@@ -10,6 +10,7 @@ use quorate_env::Mono;
 use crate::effects::Stop;
 use crate::members::Member;
 use crate::observer::Observer;
+use crate::presentation::Presentation;
 use crate::replica::Replica;
 use crate::shards::ShardRecord;
 
@@ -40,8 +41,9 @@ impl Replica {
         initial_members: &[(NodeId, Member)],
         format: u64,
         shards: Option<ShardRecord>,
+        presentation: Option<Presentation>,
     ) -> Result<(), String> {
-        let made = self.local.machine.bootstrap(initial_members, format, shards);
+        let made = self.local.machine.bootstrap(initial_members, format, shards, presentation);
         made.map_err(|error| error.to_string())?;
         let configuration = self.local.machine.configuration().clone();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };

@@ -19,6 +19,7 @@ use quorate_keyspace::Keyspace;
 use crate::apply::error::ApplyError;
 use crate::format;
 use crate::members::{self, Members, Note};
+use crate::presentation::{self, PRESENTATION_FORMAT, Presentation};
 use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::split::{self, SplitRecord};
 use crate::taken_over::{self, TakenOver};
@@ -31,6 +32,7 @@ pub struct Catalog {
     forked_at: Index,
     members: Members,
     format: u64,
+    presentation: Option<Presentation>,
     taken_over: TakenOver,
 }
 
@@ -44,7 +46,9 @@ impl Catalog {
         let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
         let old = keyspace.system_get(taken_over::RECORD)?.map(TakenOver::decode).transpose();
         let forked = keyspace.system_get(split::FORKED)?.map(|it| Reader::new(it).varint());
+        let presentation = keyspace.system_get(presentation::RECORD)?.map(Presentation::decode);
         Ok(Self {
+            presentation: presentation.transpose().map_err(wrong("presentation"))?,
             forked_at: Index(forked.transpose().map_err(wrong("forked"))?.unwrap_or(0)),
             shards: shards.map_err(wrong("shards"))?,
             split: split.map_err(wrong("split"))?.map(Arc::new),
@@ -96,6 +100,23 @@ impl Catalog {
         self.format
     }
 
+    /// Returns how the cluster presents itself to Redis clients, if that has been stored.
+    pub fn presentation(&self) -> Option<Presentation> {
+        self.presentation
+    }
+
+    /// Stores `presentation` and raises the format accordingly. If several leaders have proposed a
+    /// presentation, the first one stays.
+    pub(crate) fn store_presentation(
+        &mut self,
+        keyspace: &mut Keyspace,
+        presentation: Presentation,
+    ) -> Result<(), EngineError> {
+        self.raise_format(keyspace, PRESENTATION_FORMAT)?;
+        let stored = self.presentation.get_or_insert(presentation);
+        keyspace.system_put(presentation::RECORD, stored.encode())
+    }
+
     /// The clusters whose place this one has taken.
     pub fn taken_over(&self) -> &TakenOver {
         &self.taken_over
@@ -130,6 +151,7 @@ impl Catalog {
         self.save_members(keyspace)?;
         match note {
             Note::Format(format) => self.raise_format(keyspace, *format),
+            Note::Presentation(presentation) => self.store_presentation(keyspace, *presentation),
             Note::Layout(layout) if self.is_next(layout) => {
                 self.set_shards(keyspace, ShardRecord::Root(Arc::clone(layout)))
             }

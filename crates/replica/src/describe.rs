@@ -58,6 +58,12 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
         }
         Note::Succeed(old, new) => said.push(format!("number {new} takes the place of {old}")),
         Note::Format(format) => said.push(format!("the cluster writes format {format}")),
+        Note::Presentation(presentation) => said.push(format!(
+            "the cluster writes format {}, with always-primary={} and cluster-direct-routing={}",
+            crate::presentation::PRESENTATION_FORMAT,
+            presentation.is_always_primary,
+            presentation.has_direct_routing
+        )),
         Note::Zone(node, zone) => said.push(format!("number {node} is in zone {zone:?}")),
         Note::Policy(Some(policy), _) => said.push(format!("the policy is: {policy}")),
         Note::Policy(None, _) => said.push("there is no policy".to_owned()),

@@ -33,6 +33,7 @@ mod local;
 pub mod members;
 mod memory_share;
 pub mod observer;
+pub mod presentation;
 mod propose;
 mod read;
 mod replica;

@@ -17,6 +17,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
+use crate::presentation::Presentation;
 use crate::shards::Layout;
 use crate::split::{self, Step};
 
@@ -76,6 +77,8 @@ pub enum Note {
     Succeed(NodeId, NodeId),
     /// From here on the cluster writes this format.
     Format(u64),
+    /// Stores the presentation unless the cluster has one, and raises the format to at least 6.
+    Presentation(Presentation),
     /// A member is in this zone; empty: in none.
     Zone(NodeId, String),
     /// The policy from here on. The listed members become learners that want no vote.
@@ -180,6 +183,7 @@ impl Note {
             Self::Forgotten(node, _) => (11, &[node.0], None),
             Self::Layout(_) => (12, &[], None),
             Self::OfSplit(_) => (split::NOTE, &[], None),
+            Self::Presentation(_) => (14, &[], None),
         };
         let mut out = vec![tag];
         numbers.iter().for_each(|number| put_varint(&mut out, *number));
@@ -195,6 +199,7 @@ impl Note {
             }
             Self::Layout(layout) => put_bytes(&mut out, &layout.encode()),
             Self::OfSplit(step) => step.put(&mut out),
+            Self::Presentation(presentation) => put_bytes(&mut out, &presentation.encode()),
             _ => {}
         }
         out.into()
@@ -226,6 +231,7 @@ impl Note {
             11 => Self::Forgotten(node(reader)?, reader.text()?),
             12 => Self::Layout(Layout::decode(reader.bytes()?)?),
             split::NOTE => Self::OfSplit(Step::read(reader)?),
+            14 => Self::Presentation(Presentation::decode(reader.bytes()?)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;
@@ -381,6 +387,7 @@ impl Members {
                 self.free_name(*node);
             }
             Note::Format(_)
+            | Note::Presentation(_)
             | Note::Reason(..)
             | Note::Layout(_)
             | Note::OfSplit(_)

@@ -46,7 +46,7 @@ impl Server {
         let Some(before) = self.announced.replace(Some(group.clone())) else { return };
         for (event, text) in events::between(&self.master_name, &before, group) {
             // In this mode, SENTINEL REPLICAS lists no replicas either.
-            if self.is_always_primary && text.starts_with("slave ") {
+            if text.starts_with("slave ") && self.api().status().is_always_primary {
                 continue;
             }
             self.channels().announce(event, Bytes::from(text));

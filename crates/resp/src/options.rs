@@ -56,7 +56,6 @@ impl fmt::Debug for Setting {
 
 /// The options of a [`crate::Server`].
 #[derive(Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Options {
     /// The password of `default`; `None`: it needs none.
     pub password: Option<String>,
@@ -69,10 +68,6 @@ pub struct Options {
     pub master_name: String,
     /// CLUSTER is answered, and the node says that it is one of a Redis Cluster.
     pub is_cluster_mode: bool,
-    /// True if Redis Cluster clients see the leaders of the shards as masters.
-    pub has_direct_routing: bool,
-    /// True if the node reports itself as a primary without replicas, even as a follower.
-    pub is_always_primary: bool,
     /// Connections at most; CONFIG SET maxclients changes it.
     pub connections_max: usize,
     /// Called by CONFIG SET maxclients; `None`: any number is possible.
@@ -100,8 +95,6 @@ impl Default for Options {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             is_cluster_mode: false,
-            has_direct_routing: false,
-            is_always_primary: false,
             connections_max: CONNECTIONS_MAX,
             raise_file_limit: None,
             settings: Vec::new(),

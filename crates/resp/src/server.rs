@@ -98,8 +98,6 @@ pub struct Server {
     pub(crate) version: String,
     pub(crate) master_name: String,
     pub(crate) is_cluster_mode: bool,
-    pub(crate) has_direct_routing: bool,
-    pub(crate) is_always_primary: bool,
     /// The group as the last events of Sentinel have left it.
     pub(crate) announced: RefCell<Option<Group>>,
     /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
@@ -182,8 +180,6 @@ impl Server {
             version: options.version,
             master_name: options.master_name,
             is_cluster_mode: options.is_cluster_mode,
-            has_direct_routing: options.has_direct_routing,
-            is_always_primary: options.is_always_primary,
             announced: RefCell::default(),
             lets_go: Cell::new(false),
             facts: options.facts,

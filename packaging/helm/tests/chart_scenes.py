@@ -179,6 +179,8 @@ def lint(api: ControlPlane) -> None:
     rendered = api.helm("template", "kv", CHART, image, f"--set={','.join(GOOD_VALUES)}")
     assert all(text in rendered for text in GOOD_VALUES.values()), rendered
     assert "--front-threads=0" in api.helm("template", "kv", CHART, image, "--set=settings.front-threads=0")
+    # Without this variable, manifests that are rendered offline would enable always-primary in an existing cluster.
+    assert "QUORATE_INITIAL_ALWAYS_PRIMARY" in api.helm("template", "kv", CHART, image)
     # These values are only rendered: no pod runs with a role.
     role = "--set=serviceAccountName=backups,backup.to=s3://bucket,backup.roleSource=container"
     rendered = api.helm("template", "kv", CHART, image, role)

@@ -483,7 +483,13 @@ const BEHAVIOUR: Family = Family {
             "Report this node to Redis clients as a primary without replicas, even if it is a \
              follower. Use this flag behind a load balancer, because some clients refuse to write \
              to a replica. Sentinel clients still find the leader, but no replicas. Set this flag \
-             on all members.",
+             on all members. Without the flag, the value stored in the cluster applies.",
+        ),
+        Flag::switch(
+            "initial-always-primary",
+            "Store --always-primary as the cluster's default when the cluster is created, or \
+             upgraded from version 0.5.0. Other existing clusters are unaffected. As an \
+             environment variable, this setting supersedes QUORATE_ALWAYS_PRIMARY=true.",
         ),
         Flag::switch(
             "cluster-mode",
@@ -495,7 +501,8 @@ const BEHAVIOUR: Family = Family {
             "cluster-direct-routing",
             "With --cluster-mode and shards, report the leader of each shard as a master. Cluster \
              clients then spread their load over the nodes, but a client that scans every master \
-             sees each key several times. Set this flag on all members.",
+             sees each key several times. Set this flag on all members. The default is true only \
+             for a sharded cluster that was upgraded directly from version 0.4.0.",
         ),
         Flag::value(
             "max-txn-ops",

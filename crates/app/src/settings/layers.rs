@@ -60,6 +60,11 @@ impl Layer {
         drop(self.values.insert(name, text.into()));
     }
 
+    /// Removes a setting.
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.values.remove(name);
+    }
+
     /// Notes that a setting was given as an empty string.
     pub(crate) fn note_empty(&mut self, name: &'static str) {
         self.empty.push(name);

@@ -1,16 +1,13 @@
 //! Validates a node's listen and advertised addresses, and requires authentication on non-loopback
 //! addresses unless `--insecure` is set.
 
-use std::net::IpAddr;
-
 use quorate::Listen;
 use quorate::address::Address;
 use quorate::guard::{Advertised, Exposure, Guards, Setting, Words};
-use quorate_api::address;
 use quorate_env::mux::Protocol;
 
 use crate::failure::Failure;
-use crate::settings::layers::{Layers, items};
+use crate::settings::layers::Layers;
 
 /// For each protocol the flag for a listener of its own. `--listen` then does not accept that
 /// protocol.
@@ -42,26 +39,6 @@ pub(crate) struct Addresses {
     pub(crate) http_hosts: Vec<String>,
 }
 
-/// Validates one name of `--http-host`. A name that no `Host` header can match is an error.
-fn http_host(name: &str) -> Result<String, String> {
-    if name == "*" || name.parse::<IpAddr>().is_ok() {
-        return Ok(name.to_owned());
-    }
-    if name.contains('*') || name.starts_with('.') {
-        return Err(format!(
-            "patterns such as {name} are not supported; list each name, or use * alone to accept \
-             all names"
-        ));
-    }
-    match address::split(name) {
-        Ok(_) => Ok(name.to_owned()),
-        Err(_) => Err(format!(
-            "{name} is not a host name; omit any scheme, path or slash, and separate names with \
-             commas, as in kv.example.com,kv"
-        )),
-    }
-}
-
 impl Addresses {
     /// Checks the settings in `layers`.
     ///
@@ -70,14 +47,13 @@ impl Addresses {
     pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
         let exposures = exposures(layers)?;
         let advertised = advertised(layers, &exposures, guards).map_err(Failure::usage)?;
-        let http_hosts = layers.parse("http-host", |text| items(text).map(http_host).collect())?;
         let listen =
             |exposure: Exposure| Listen::only(exposure.address.to_string(), exposure.protocols);
         Ok(Self {
             listeners: exposures.into_iter().map(listen).collect(),
             client_addr: advertised.client,
             peer_addr: advertised.peer,
-            http_hosts: http_hosts.unwrap_or_default(),
+            http_hosts: super::http_hosts::names(layers),
         })
     }
 }
@@ -226,16 +202,6 @@ mod tests {
         assert_eq!(addresses.peer_addr, "node1:7500");
         let flags = [flags.as_slice(), &[("peer-advertise", "nat:1")]].concat();
         assert_eq!(check(&flags, Guards::default()).unwrap().peer_addr, "nat:1");
-    }
-
-    #[test]
-    fn an_http_host_that_no_request_can_match_is_refused() {
-        for name in ["*", "KV.example.", "kv_1:8080", "10.0.0.1", "::1", "[::1]:80"] {
-            assert_eq!(http_host(name).as_deref(), Ok(name));
-        }
-        for name in ["https://kv.example", "kv.example/", "a,*.example", ".example", "a b", "a:x"] {
-            assert!(check(&[("http-host", name)], Guards::default()).is_err(), "{name}");
-        }
     }
 
     #[test]

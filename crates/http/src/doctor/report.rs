@@ -1,6 +1,8 @@
 //! Defines a node's report about itself and its cluster, which is the input to the doctor's checks.
 //! The command-line tools parse the report from `INFO`.
 
+use std::collections::BTreeMap;
+
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
@@ -109,6 +111,9 @@ pub struct Report {
     /// The number of clients in blocking commands, if no cache list protects their queues from
     /// eviction. Only INFO has this number.
     pub unprotected_workers: u64,
+    /// The effective values of the settings that determine the topology that clients see. Only INFO
+    /// has these values, from version 0.6.0.
+    pub presentation: BTreeMap<&'static str, bool>,
     /// Why its disk takes no writes; empty if it does.
     pub read_only: String,
     /// What it waits for while it is in no cluster.
@@ -195,6 +200,7 @@ impl Report {
             alarms: status.alarms.iter().map(ReportedAlarm::of).collect(),
             can_evict: status.can_evict(),
             unprotected_workers: 0,
+            presentation: BTreeMap::new(),
             read_only: text(&status.read_only),
             waits_for: text(&status.waits_for),
             stopped: text(&status.stopped),
@@ -232,7 +238,7 @@ impl Report {
 
     /// Parses `INFO raft server clients memory shards`; `None` when it is something else.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut report = Self::default();
+        let mut report = Self { presentation: super::presentation::parse(text), ..Self::default() };
         for line in text.lines() {
             let Some((name, value)) = line.split_once(':') else { continue };
             match name {

@@ -19,6 +19,7 @@ pub type Clock<'a> = (&'a str, (i64, u64));
 /// The findings about the members that have `answered`, together.
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
+    findings.extend(super::presentation::findings(answered));
     findings.extend(super::shards::findings(from, answered));
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "key expiry is suspended, because an import has not finished";

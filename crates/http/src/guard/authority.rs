@@ -35,6 +35,11 @@ impl Authority {
     }
 }
 
+/// Returns true if `text` is a valid value of the `Host` header.
+pub fn is_valid_host(text: &str) -> bool {
+    Authority::parse(text).is_some()
+}
+
 /// The host and port that a request is meant for; `None` when it gives none, which HTTP/1.0 allows.
 ///
 /// # Errors

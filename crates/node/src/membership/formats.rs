@@ -8,8 +8,10 @@ use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::format::mismatch;
 use quorate_replica::members::Note;
+use quorate_replica::presentation::PRESENTATION_FORMAT;
 
 use crate::local::LocalNode;
+use crate::presentation::{self, ONE_MASTER_FORMAT};
 
 /// The cluster format versions that each member has advertised in its handshake.
 #[derive(Debug, Default)]
@@ -34,7 +36,29 @@ impl MemberFormats {
     /// and support it. The upgrade is irreversible, so it waits even for a briefly unreachable
     /// member.
     pub(crate) fn next_format(&self, local: &LocalNode, replica: &Replica) -> Option<Change> {
-        let format = replica.format() + 1;
+        // Format 5 without a stored presentation changes the Cluster map. The entry that stores the
+        // presentation therefore also raises the format, and takes format 4 directly to format 6.
+        let needs_presentation = !local.is_shard()
+            && replica.catalog().presentation().is_none()
+            && replica.format() + 1 >= ONE_MASTER_FORMAT;
+        let next = replica.format() + 1;
+        let note = if needs_presentation && self.all_support(local, replica, PRESENTATION_FORMAT) {
+            Note::Presentation(presentation::of_cluster(&local.config, replica))
+        } else if self.all_support(local, replica, next) {
+            Note::Format(next)
+        } else {
+            return None;
+        };
+        // Promoting the leader, which is already a voter, is a no-op. The change only replicates
+        // the note.
+        Some(Change { steps: vec![MemberChange::Promote(replica.node())], context: note.encode() })
+    }
+
+    /// Returns true if the group already uses `format`, or can be upgraded to it now.
+    fn all_support(&self, local: &LocalNode, replica: &Replica, format: u64) -> bool {
+        if format <= replica.format() {
+            return true;
+        }
         let own = replica.node();
         let supports_format = |node| match self.get(node) {
             _ if node == own => local.config.formats.contains(format),
@@ -42,12 +66,7 @@ impl MemberFormats {
             None => false,
         };
         let is_allowed = self.of_root.is_none_or(|of_root| format <= of_root);
-        (is_allowed && replica.members().iter().all(|(node, _)| supports_format(node))).then(|| {
-            // Promoting the leader, which is already a voter, is a no-op. The change only
-            // replicates the new format version.
-            let steps = vec![MemberChange::Promote(own)];
-            Change { steps, context: Note::Format(format).encode() }
-        })
+        is_allowed && replica.members().iter().all(|(node, _)| supports_format(node))
     }
 }
 

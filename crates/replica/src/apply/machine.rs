@@ -21,6 +21,7 @@ use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
 use crate::entry::{CleanupBatch, Command, Part, Parts};
 use crate::members::{self, Members, Note};
+use crate::presentation::Presentation;
 use crate::propose::carried::CARRIED_FORMAT;
 use crate::read::outcome::outcome_of;
 use crate::rights;
@@ -266,6 +267,7 @@ impl Machine {
         initial_members: &[(NodeId, members::Member)],
         format: u64,
         shards: Option<ShardRecord>,
+        presentation: Option<Presentation>,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
@@ -273,6 +275,9 @@ impl Machine {
         self.configuration = Configuration { voters, ..Configuration::default() };
         self.save_configuration()?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
+        if let Some(presentation) = presentation {
+            self.catalog.store_presentation(&mut self.keyspace, presentation)?;
+        }
         if let Some(record) = shards {
             self.catalog.set_shards(&mut self.keyspace, record)?;
         }

@@ -4,7 +4,6 @@
 
 use std::ops::RangeInclusive;
 
-use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::slot::{SLOTS, slot};
 use quorate_api::topology::{Master, Member, Topology};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Status, command};
@@ -24,11 +23,9 @@ const DISABLED: &str =
 
 impl Server {
     /// Returns true if Cluster clients see the leaders of the shards as masters
-    /// (`docs/decisions/0082`). Version 0.4.0 always reports that map, and all nodes must agree.
+    /// (`docs/decisions/0082`).
     fn routes_directly(&self, status: &Status) -> bool {
-        self.is_cluster_mode
-            && !status.shards.is_empty()
-            && (self.has_direct_routing || status.format < NAMESPACES_FORMAT)
+        self.is_cluster_mode && !status.shards.is_empty() && status.has_direct_routing
     }
 
     /// Returns the topology that Cluster clients see.

@@ -144,7 +144,7 @@ impl Session {
     /// The leader that this node follows, as `replicaof` shows it.
     fn followed(&self) -> String {
         let status = self.server.api().status();
-        if self.server.is_always_primary || status.role == Role::Leader {
+        if status.is_always_primary || status.role == Role::Leader {
             return String::new();
         }
         leading(&status).map_or_else(String::new, |leader| {

@@ -462,6 +462,8 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("cluster_id", &status.cluster);
     lines.put("cluster_format", status.format);
     lines.put("cluster_format_highest", status.format_highest);
+    lines.put("always_primary", u8::from(status.is_always_primary));
+    lines.put("direct_routing", u8::from(status.has_direct_routing));
     lines.put("group", status.group);
     lines.put("raft_role", status.role.as_str());
     lines.put("term", status.term);

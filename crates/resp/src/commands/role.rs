@@ -44,7 +44,7 @@ impl Server {
         status: &'a Status,
     ) -> Option<impl Iterator<Item = &'a MemberStatus> + use<'a>> {
         let is_alone =
-            self.is_always_primary || (self.is_cluster_mode && !status.shards.is_empty());
+            status.is_always_primary || (self.is_cluster_mode && !status.shards.is_empty());
         let others = status.members.iter().filter(move |it| it.node != status.node && !is_alone);
         (is_alone || status.role == Role::Leader).then_some(others)
     }

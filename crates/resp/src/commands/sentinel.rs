@@ -20,7 +20,7 @@ impl Server {
     /// Returns the replicas to offer to Sentinel clients. Some clients verify a replica with ROLE,
     /// and would fail on a follower that reports itself as a primary.
     fn sentinel_replicas<'a>(&self, group: &'a Group) -> &'a [Member] {
-        if self.is_always_primary { &[] } else { group.followers.as_slice() }
+        if self.api().status().is_always_primary { &[] } else { group.followers.as_slice() }
     }
 }
 

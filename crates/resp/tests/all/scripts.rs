@@ -115,6 +115,7 @@ impl Script {
                 self.world.server.topology_changed();
                 self.world.settle();
             }
+            "always-primary" => self.world.fake.is_always_primary.set(true),
             "loading" => self.world.fake.is_loading.set(true),
             "eof" => self.world.half_close(self.current),
             "drain" => {
@@ -176,7 +177,6 @@ fn options(script: &str) -> Options {
         options.password = Some("secret".to_owned());
     }
     options.is_cluster_mode = script.contains("# cluster-mode\n");
-    options.is_always_primary = script.contains("# always-primary\n");
     if script.contains("# connections: 2\n") {
         options.connections_max = 2;
     }

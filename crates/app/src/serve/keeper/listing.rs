@@ -1,5 +1,6 @@
 //! Lists the settings of a running node, with the effective value and the source of each.
 
+use quorate_api::Api as _;
 use quorate_http::settings::{Change, Setting};
 
 use super::{Keeper, differs, shown};
@@ -9,11 +10,12 @@ use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
 /// Besides addresses and files, members are expected to differ in these.
-const PER_NODE: [&str; 8] = [
+const PER_NODE: [&str; 9] = [
     "id",
     "zone",
     "bootstrap",
     "bootstrap-expect",
+    "initial-always-primary",
     "learner",
     "replace-lost",
     "http-host",
@@ -130,8 +132,28 @@ impl Keeper {
                 per_node: false,
             });
         }
+        self.show_inherited(&mut all);
         all.sort_by(|one, other| one.name.cmp(&other.name));
         all
+    }
+
+    /// Replaces the default of each switch that the cluster has enabled for this node.
+    fn show_inherited(&self, settings: &mut [Setting]) {
+        let status = self.running.node.status();
+        for setting in settings {
+            let is_enabled = match setting.name.as_str() {
+                "always-primary" => status.is_always_primary,
+                "cluster-direct-routing" => status.has_direct_routing,
+                _ => false,
+            };
+            if is_enabled && self.started.get(&setting.name).is_none() {
+                setting.value = true.to_string();
+                "the cluster".clone_into(&mut setting.source);
+                let next = &self.sources.base;
+                let configured = next.get(&setting.name).map(|_| shown(next, &setting.name));
+                setting.after_restart = configured.filter(|value| *value != setting.value);
+            }
+        }
     }
 
     /// `now` are the sources as they were last read, `next` those that a restart would find.

@@ -243,7 +243,7 @@ impl World {
         let (log, mut machine) = (Rc::new(RefCell::new(log)), Machine::open(engine).unwrap());
         let hard_state = found.groups.get(&GroupId(1)).map(|group| group.hard_state);
         let mark = hard_state.map(|_| {
-            machine.bootstrap(&members, FORMAT_NEWEST, shards.clone()).unwrap();
+            machine.bootstrap(&members, FORMAT_NEWEST, shards.clone(), None).unwrap();
             let configuration = machine.configuration().clone();
             SnapshotMark { index: Index(1), term: Term(1), configuration }
         });
@@ -269,7 +269,7 @@ impl World {
         let mut replica = Replica::new(&env, start, jobs);
         replica.set_cluster_limits(u64::MAX, BTreeSet::new());
         if hard_state.is_none() {
-            replica.bootstrap(&members, FORMAT_NEWEST, shards).unwrap();
+            replica.bootstrap(&members, FORMAT_NEWEST, shards, None).unwrap();
         }
         replica.join(1, Mono::default()).unwrap();
         Self {

@@ -36,6 +36,7 @@ pub struct Fake {
     /// Commands submitted.
     pub submitted: Cell<usize>,
     pub is_follower: Cell<bool>,
+    pub is_always_primary: Cell<bool>,
     pub is_cut_off: Cell<bool>,
     /// The member that can't be reached; 0: none.
     pub down: Cell<u64>,
@@ -478,6 +479,8 @@ impl FakeApi {
             addr: "10.0.0.1:7000".into(),
             cluster: "c0ffee".into(),
             group: 1,
+            is_always_primary: self.0.is_always_primary.get(),
+            has_direct_routing: !leaders.is_empty(),
             role: if is_follower { Role::Follower } else { Role::Leader },
             leader: if is_follower { 2 } else { 1 },
             last_leader: if is_follower { 2 } else { 1 },

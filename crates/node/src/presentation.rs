@@ -1,0 +1,51 @@
+//! Decides how this node presents the cluster's topology to Redis clients.
+//!
+//! An explicit setting of the node overrides the cluster's stored [`Presentation`]. Explicit
+//! settings are never stored, so removing one has the same effect as in earlier releases. Until the
+//! record exists, the cluster format identifies the release whose defaults the clients know.
+
+use quorate_replica::Replica;
+use quorate_replica::presentation::Presentation;
+
+use crate::config::Config;
+
+/// The cluster format of version 0.5.0, which introduced `always-primary` and the Cluster map with
+/// one master.
+pub(crate) const ONE_MASTER_FORMAT: u64 = 5;
+
+/// Returns the presentation of a cluster that is created with `config`.
+pub(crate) fn initial(config: &Config) -> Presentation {
+    Presentation { is_always_primary: config.initial_always_primary, has_direct_routing: false }
+}
+
+/// Returns the stored presentation, or else the presentation that the leader must store.
+pub(crate) fn of_cluster(config: &Config, replica: &Replica) -> Presentation {
+    match replica.catalog().presentation() {
+        Some(stored) => stored,
+        // The Helm chart of 0.5.0 enabled `always-primary` exactly where later charts enable
+        // `initial-always-primary`, so a cluster of that release keeps its mode.
+        None if replica.format() >= ONE_MASTER_FORMAT => initial(config),
+        None => Presentation {
+            is_always_primary: false,
+            has_direct_routing: requires_direct_routing(replica),
+        },
+    }
+}
+
+/// Returns the presentation that this node's clients see.
+pub(crate) fn of_node(config: &Config, replica: &Replica) -> Presentation {
+    let cluster = of_cluster(config, replica);
+    Presentation {
+        is_always_primary: config.always_primary
+            || (config.inherits_always_primary && cluster.is_always_primary),
+        has_direct_routing: config.cluster_direct_routing
+            || (config.inherits_direct_routing && cluster.has_direct_routing)
+            || requires_direct_routing(replica),
+    }
+}
+
+/// Returns true if a sharded cluster may contain nodes of version 0.4.0. Such nodes always report a
+/// master for each shard, and all nodes must report the same map.
+fn requires_direct_routing(replica: &Replica) -> bool {
+    replica.format() < ONE_MASTER_FORMAT && replica.catalog().layout().is_some()
+}

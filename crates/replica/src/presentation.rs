@@ -1,0 +1,50 @@
+//! Defines the replicated record of how a cluster presents its topology to Redis clients.
+//!
+//! The record is written once, when the cluster is created or reaches [`PRESENTATION_FORMAT`], so
+//! that the defaults of a later version or deployment do not affect existing clients.
+
+use bytes::Bytes;
+use quorate_consensus::codec::{DecodeError, Reader};
+
+/// The first cluster format that stores a [`Presentation`].
+pub const PRESENTATION_FORMAT: u64 = 6;
+
+/// The record's name in the system space.
+pub(crate) const RECORD: &[u8] = b"presentation";
+
+/// The values of the settings `always-primary` and `cluster-direct-routing`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Presentation {
+    /// True if followers report themselves as primaries.
+    pub is_always_primary: bool,
+    /// True if Redis Cluster clients see the leaders of the shards as masters.
+    pub has_direct_routing: bool,
+}
+
+impl Presentation {
+    pub(crate) fn encode(self) -> Bytes {
+        vec![u8::from(self.is_always_primary), u8::from(self.has_direct_routing)].into()
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let is_always_primary = reader.bool()?;
+        let has_direct_routing = reader.bool()?;
+        reader.end()?;
+        Ok(Self { is_always_primary, has_direct_routing })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::Note;
+
+    #[test]
+    fn the_encoding_is_fixed() {
+        let presentation = Presentation { is_always_primary: true, has_direct_routing: false };
+        let note = Note::Presentation(presentation);
+        assert_eq!(note.encode(), [14, 2, 1, 0].as_slice());
+        assert_eq!(Note::decode(note.encode()), Ok(note));
+    }
+}
