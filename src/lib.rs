@@ -15,7 +15,7 @@ pub use quorate_embed::*;
 #[doc = include_str!("../docs/use/library.md")]
 struct Guide;
 
-/// Runs the examples of the guide to collections and async streams as doctests.
+/// Runs the example of the README as a doctest.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/use/library-collections.md")]
-struct CollectionsGuide;
+#[doc = include_str!("../README.md")]
+struct Readme;

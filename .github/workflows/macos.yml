@@ -18,7 +18,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      # raft-proto bundles no protoc for Apple silicon, and accepts only 3.x (docs/reference/macos.md).
+      # raft-proto bundles no protoc for Apple silicon, and accepts only 3.x (docs/start/install.md).
       - name: Install protoc
         run: |
           cd "$RUNNER_TEMP"

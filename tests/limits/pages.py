@@ -5,22 +5,21 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from .limit import Limit, figures
-from .stated import PACES
+from .stated import HTTP_PAGE, LIMITS_PAGE, PACES
 
 CONSTANTS = "crates/api/src/limits.rs"
-# Each page's table of limits: its heading, and the columns with figures.
-TABLES = {"reference/limits": ("## Sizes and counts", slice(1, 2)), "reference/http": ("## Limits", slice(1, 2)),
-          "reference/access": ("## Clients that have not logged in", slice(1, None))}
+# The tables of limits: the page, the heading, and the columns with figures.
+TABLES = [(LIMITS_PAGE, "## Sizes and counts", slice(1, 2)), (LIMITS_PAGE, "## Clients that have not logged in", slice(1, None)),
+          (HTTP_PAGE, "## Limits", slice(1, 2))]
 # Links, code, and the status that HTTP answers with.
 NO_FIGURES = re.compile(r"\[\d+\]\([^)]*\)|\]\([^)]*\)|`[^`]*`|\b503\b")
 
 Read = Callable[[str], str]
 
 
-def table(page: str, read: Read) -> dict[str, list[int]]:
+def table(text: str, heading: str, columns: slice) -> dict[str, list[int]]:
     """The figures of each row, by its first cell."""
-    heading, columns = TABLES[page]
-    section = read(f"docs/{page}.md").split(f"\n{heading}\n")[1].split("\n#")[0]
+    section = text.split(f"\n{heading}\n")[1].split("\n#")[0]
     rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in section.splitlines() if line.startswith("|")]
     return {cells[0]: figures(NO_FIGURES.sub("", " ; ".join(cells[columns]))) for cells in rows[2:]}
 
@@ -34,23 +33,23 @@ def constants(read: Read) -> dict[str, int]:
 
 
 def in_pages(limits: Sequence[Limit], read: Read) -> Iterator[str]:
-    tables = {page: table(page, read) for page in TABLES}
-    covered = {(page, words): Counter[int]() for page, rows in tables.items() for words in rows}
+    rows = {(page, words): stated for page, heading, columns in TABLES for words, stated in table(read(page), heading, columns).items()}
+    covered = {row: Counter[int]() for row in rows}
     for limit in limits:
         for place in limit.places:
             if (place.page, place.words) in covered:
-                stated, terms = tables[place.page][place.words], figures(place.terms)
+                stated, terms = rows[place.page, place.words], figures(place.terms)
                 covered[place.page, place.words].update([limit.size, *terms])
                 # A row may refer to another one, or give only the end of a range.
                 is_same = not stated or (set(terms) <= set(stated) and (limit.size in stated or terms == stated))
             else:
-                lines = [line for line in read(f"docs/{place.page}.md").splitlines() if place.words in line]
+                lines = [line for line in read(place.page).splitlines() if place.words in line]
                 is_same = any(limit.size in figures(line) for line in lines)
             if not is_same:
-                yield f"{limit.name} is {limit.figure} in stated.py, but docs/{place.page}.md does not say so at `{place.words}`"
+                yield f"{limit.name} is {limit.figure} in stated.py, but {place.page} does not say so at `{place.words}`"
     for (page, words), has in covered.items():
-        if (lacking := Counter(tables[page][words]) - has) or not has:
-            yield f"docs/{page}.md: the row `{words}` has a limit that stated.py lacks: {list(lacking)}. Add it there, and give it a case"
+        if (lacking := Counter(rows[page, words]) - has) or not has:
+            yield f"{page}: the row `{words}` has a limit that stated.py lacks: {list(lacking)}. Add it there, and give it a case"
 
 
 def in_code(limits: Sequence[Limit], read: Read) -> Iterator[str]:
@@ -81,7 +80,7 @@ def differences(limits: Sequence[Limit], read: Read) -> list[str]:
 
 def overlooked(limits: Sequence[Limit], read: Read) -> Iterator[str]:
     """Tests this check: the changes that it fails to notice."""
-    page, databases = "docs/reference/limits.md", "| databases | 16 | |"
+    page, databases = LIMITS_PAGE, "| databases | 16 | |"
     changes = [(page, databases, f"{databases}\n| tables | 3 |"), (page, databases, "| databases | 17 |"),
                (page, databases, "| databases | 16, and 16 in a script |"), (page, databases + "\n", ""),
                (CONSTANTS, "DATABASES: u8 = 16;", "DATABASES: u8 = 17;"), (CONSTANTS, "\npub const ", "\npub const NEW_MAX: u8 = 1;\npub const ")]

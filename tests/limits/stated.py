@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from .limit import GRPC, HTTP, JSON, RESP, Limit, Place
 
 LIMITS: list[Limit] = []
+LIMITS_PAGE, HTTP_PAGE = "docs/reference/limits.md", "crates/http/HTTP.md"
 ONLY_RESP, ONLY_HTTP, ONLY_GRPC = [RESP], [HTTP], [GRPC]
 COMMANDS, ETCD, ALL = [RESP, HTTP], [GRPC, JSON], [RESP, HTTP, GRPC, JSON]
 
@@ -15,19 +16,15 @@ def limit(name: str, figure: str, protocols: Sequence[str], constants: str = "",
 
 
 def row(words: str, terms: str = "") -> Place:
-    return Place("reference/limits", words, terms)
+    return Place(LIMITS_PAGE, words, terms)
 
 
 def http(words: str, terms: str = "") -> Place:
-    return Place("reference/http", words, terms)
-
-
-def stranger(words: str, terms: str = "") -> Place:
-    return Place("reference/access", words, terms)
+    return Place(HTTP_PAGE, words, terms)
 
 
 def command(words: str) -> Place:
-    return Place("reference/commands", words)
+    return Place("docs/reference/commands.md", words)
 
 
 # Requests and replies
@@ -171,7 +168,7 @@ LISTED_KEYS = limit("http-listed-keys", "1000", ONLY_HTTP, "", http("keys and pr
 LISTED_VERSIONED = limit("http-listed-versioned-keys", "10,000", ONLY_HTTP, "", http("| `limit` | 1 to"))
 EVENT_READERS = limit("http-event-readers", "1024", ONLY_HTTP, "", http("readers of `/v1/events`"))
 HTTP_EVENTS = limit("http-unread-events", "256 MiB", ONLY_HTTP, "", http("unread watch events, all connections"))
-HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("time to send the headers", "20"), stranger("HTTP", "20"))
+HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("time to send the headers", "20"), row("HTTP", "20"))
 STALL_TIME = limit("http-stall-time", "75", ONLY_HTTP, "", http("a stalled request or response"))
 IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time between requests"),
                   elsewhere=("crates/http/src/tests/limits.rs::a_connection_outlives_what_clients_and_balancers_keep_but_not_for_ever",
@@ -180,16 +177,16 @@ IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time betwee
 # Clients that have not logged in
 
 SILENT_ROW = "Has sent nothing, or is in the TLS handshake"
-STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", stranger(SILENT_ROW), stranger("Redis"), stranger("etcd", "30"))
-SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", stranger(SILENT_ROW),
+STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", row(SILENT_ROW), row("Redis"), row("etcd", "30"))
+SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", row(SILENT_ROW),
                           elsewhere=("crates/embed/src/places.rs::a_connection_that_stays_silent_loses_its_place_when_it_is_needed",
                                      "on a loaded machine, filling a node takes longer than that"))
-HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", stranger(SILENT_ROW))
+HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", row(SILENT_ROW))
 STRANGERS = limit("strangers", "2,500", ONLY_RESP)
-STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", stranger("Redis"))
-STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", stranger("Redis"))
-STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", stranger("etcd"))
-STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", stranger("etcd"))
+STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", row("Redis"))
+STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", row("Redis"))
+STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", row("etcd"))
+STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", row("etcd"))
 
 # With shards
 
@@ -218,12 +215,12 @@ MACHINE_SHARDS = limit("machine-shards", "64", ONLY_HTTP, "MACHINE_SHARDS_MAX", 
                         "it needs a cluster of its own"))
 NAMESPACE_PREFIXES = limit("namespace-prefixes", "256", ONLY_HTTP, "PREFIXES_MAX", row("prefixes of all namespaces, or of the cache list"))
 PREFIX_LENGTH = limit("prefix-length", "128", ONLY_HTTP, "PREFIX_BYTES_MAX", row("prefix of a namespace or a cache"))
-PLAN_TIME = limit("plan-time", "3,600", ONLY_HTTP, "", Place("reference/shard-plan", "seconds"))
-PLAN_WATCHES = limit("plan-watches", "4", ONLY_HTTP, "", Place("reference/shard-plan", "watches at a time"))
-PLAN_GROUPS = limit("plan-groups", "32", ONLY_HTTP, "", Place("reference/shard-plan", "busiest groups"))
-PLAN_CLIENTS = limit("plan-clients", "8", ONLY_HTTP, "", Place("reference/shard-plan", "clients each"))
-PLAN_PREFIXES = limit("plan-prefixes", "1,024", ONLY_HTTP, "", Place("reference/shard-plan", "With more than"))
-NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("reference/settings", "The name of this node"))
+PLAN_TIME = limit("plan-time", "3,600", ONLY_HTTP, "", row("`quorate shard plan`"))
+PLAN_WATCHES = limit("plan-watches", "4", ONLY_HTTP, "", row("`quorate shard plan`"))
+PLAN_GROUPS = limit("plan-groups", "32", ONLY_HTTP, "", row("report of `quorate shard plan`"))
+PLAN_CLIENTS = limit("plan-clients", "8", ONLY_HTTP, "", row("report of `quorate shard plan`"))
+PLAN_PREFIXES = limit("plan-prefixes", "1,024", ONLY_HTTP, "", row("report of `quorate shard plan`"))
+NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("docs/reference/settings.md", "The name of this node"))
 
 # Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
 PACES = {

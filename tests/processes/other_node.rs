@@ -1,5 +1,5 @@
 //! Tests using cursors, IDs and other values from one node on a different node, as clients do
-//! behind a Kubernetes Service or a DNS name. `docs/reference/failover.md` specifies the expected
+//! behind a Kubernetes Service or a DNS name. `docs/use/connect.md` specifies the expected
 //! behaviour.
 
 use std::collections::BTreeSet;

@@ -11,7 +11,6 @@
 )]
 
 mod arrows;
-mod chart;
 mod ci;
 mod command;
 mod deny;
@@ -71,7 +70,6 @@ cargo xtask <command>
   growth [--kills | --waits]           clients, while three machines grow to nine and back; needs redis-py, Node.js
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
-  chart                                draws the chart of docs/reference/performance.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies";
 
 fn main() -> ExitCode {
@@ -99,7 +97,6 @@ fn run(arguments: &[&str]) -> Outcome {
         ["sim", options @ ..] => sim::run(options),
         ["instructions"] => instructions::check(),
         ["instructions", "--record"] => instructions::record(),
-        ["chart"] => chart::run(),
         ["planted"] => sim::planted(),
         ["fuzz", options @ ..] => fuzz::run(options),
         ["upgrade", options @ ..] => release::upgrade(options),

@@ -35,7 +35,7 @@
 //! [`Store::consistency`].
 //!
 //! A failed operation returns an [`Error`], whose [`ErrorKind`] indicates how to handle the
-//! failure. `docs/concepts/promises.md` describes the guarantees in detail.
+//! failure. `docs/start/guarantees.md` describes the guarantees in detail.
 //!
 //! # Threads
 //!

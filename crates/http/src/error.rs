@@ -2,7 +2,7 @@
 //! codes.
 //!
 //! A problem's `detail` explains what failed and how to fix it, and its `type` links to a section
-//! of `docs/reference/http.md`.
+//! of `crates/http/HTTP.md`.
 
 use std::borrow::Cow;
 

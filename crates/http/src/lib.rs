@@ -6,7 +6,7 @@
 //!
 //! This crate is independent of key semantics and consensus. It has no runtime, clock or random
 //! number generator of its own: its futures run on any executor, and it reads the time from
-//! [`quorate_env::Clock`]. `docs/reference/http.md` documents the API for users.
+//! [`quorate_env::Clock`]. `crates/http/HTTP.md` documents the API for users.
 
 mod answer;
 mod audit;

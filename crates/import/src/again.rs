@@ -4,6 +4,11 @@
 //! - Consumer groups. Redis and Valkey do not replicate every delivery and every consumer. Redis
 //!   7.0 and 7.2 also do not replicate a group's `entries-read` counter, which determines its lag.
 //! - Results of commands that depend on the server's hash table order, locale or rounding.
+//!
+//! The second case also covers streams that were trimmed with `~` and ACKED or DELREF, because the
+//! source replicates such a trim as a command that removes different entries. A resumed import does
+//! not remember which keys the second case affected earlier; the comparison reports them if they
+//! differ.
 
 use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome, key_name};

@@ -1,5 +1,11 @@
 //! Verifies a completed copy by reading the source's keys back from the cluster, and comparing
 //! values and key counts.
+//!
+//! The comparison covers logical content, regardless of encoding: values, expiry times of keys and
+//! fields, the counters of streams, consumer groups with their pending entries, and the code of
+//! function libraries. It ignores when a consumer was last seen, and tolerates differences in keys
+//! that expire within `CLOCKS_MS`. Key counts of a running source are not compared if the import
+//! selects keys by pattern or merges them with existing keys.
 
 use std::collections::BTreeMap;
 

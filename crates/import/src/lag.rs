@@ -3,6 +3,9 @@
 //! Redis 7.0 and 7.2 propagate XREADGROUP as XCLAIM, which advances a group's last delivered ID but
 //! not its `entries-read`. That counter, from which the lag is computed, is therefore wrong in
 //! their append-only files and on their replicas.
+//!
+//! A group is not corrected if an entry that it has not read was deleted. If the source is a server
+//! or an RDB file, any deletion in a stream leaves all groups of that stream uncorrected.
 
 use quorate_api::limits::DATABASES;
 use quorate_client::halt::{Halt, Outcome, key_name};

@@ -1,6 +1,11 @@
 //! Rewrites the key names and database numbers in a source command to their values in the cluster.
 //! A command is rejected if it would modify a key outside the import's destination, or depends on a
 //! key that is not copied.
+//!
+//! A command that writes only excluded keys is skipped, and DEL and MSET apply to the selected keys
+//! only. A key that is renamed or moved out of the selection is deleted. A flush stops an import
+//! that shares its databases with other keys. SWAPDB is replayed only if both databases are
+//! imported whole, and is skipped if neither is imported.
 
 use quorate_api::{Args, OwnedArgs, command};
 use quorate_client::halt::{Halt, Outcome};

@@ -1,7 +1,7 @@
 //! Generates `docs/reference/commands.md` from the command table and the notes in this file.
 
-use quorate_api::command::{self, Family, Flags, missing};
-use quorate_api::{CommandId, Spec};
+use quorate_api::Spec;
+use quorate_api::command::{self, Family, missing};
 
 use crate::commands::subcommands;
 use crate::family;
@@ -12,18 +12,15 @@ const HEAD: &str = "\
 
 <!-- Generated from the command table: QUORATE_BLESS=1 cargo test -p quorate-resp commands_md -->
 
-This page lists every command that Quorate supports over the Redis protocol, and describes how Quorate differs from Redis. You can send any command to any node.
-The command tables have two columns that need an explanation:
+This page lists the commands of the Redis protocol, and describes how Quorate differs from Redis. You can send any command to any node. For a command's syntax and
+time complexity, ask a node:
 
-- **Kind** says how the command is executed. A *read* returns the latest committed value, unless the connection has selected weaker consistency with
-  `CLIENT CONSISTENCY` or `READONLY`. A *write* is stored on disk by a majority of the voters before the client receives the reply. A write marked *may grow*
-  can add data, so it is refused at the memory limit. A *local* command applies to the connection or the node.
-- **Since** is the Redis version that introduced the command. For Quorate's own commands, it is the Quorate version (0.x).
-
-See also the guarantees of a [successful reply](../concepts/promises.md), the meaning of [each error](errors.md), and the [limits](limits.md).
+```sh
+redis-cli -p 7400 COMMAND DOCS SET
+```
 ";
 
-/// The text between the missing commands and the tables.
+/// The sections on differences from Redis, including scripts and functions.
 const DIFFERENCES: &str = "
 ## Differences from Redis
 
@@ -45,18 +42,14 @@ const DIFFERENCES: &str = "
 
 **Sentinel and Cluster** ([connecting an application](../use/connect.md))
 
-- Every node acts as a sentinel: it supports `SENTINEL`, and publishes the events `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel` to its own
-  subscribers. Pattern subscriptions such as `*` also receive these events. Clients cannot `PUBLISH` to these channels, or to `+odown`, `-odown`,
-  `+replica-reconf-done` and `+slave-reconf-done`.
-- With `--cluster-mode`, nodes never reply with `MOVED`, and `SELECT` still works. Inside a script, `INFO` reports `cluster_enabled:0`. `CROSSSLOT` errors only
-  occur in a cluster with [shards](shards.md).
-- `INFO sentinel` describes the leader. With the section name in capitals, the reply is empty, because Ray uses that request to recognize a data node.
-- Configure the same `--cluster-mode` and `--master-name` on all members.
+- Every node publishes Sentinel's events, such as `+switch-master` and `+sdown`, to its own subscribers, including pattern subscriptions. Clients cannot publish to
+  those channels. A member that is more than five seconds behind is reported as down.
+- Configure the same `--cluster-mode` and `--master-name` on all members. `SELECT` works in cluster mode.
+- In cluster mode, a follower's `PUBSUB` reports zero subscribers after `READONLY`, because Cluster clients add up the replies of all nodes. For stale reads with
+  complete counts, send `CLIENT CONSISTENCY STALE` instead.
 - `redis-benchmark --cluster` refuses to run against a single master. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
-- If a client asks for the master and the node cannot determine the leader, the node closes the connection instead of replying, so that the client tries the
-  next node.
 
-**Blocking commands**
+**Blocking commands** ([guarantees](../start/guarantees.md#blocking-commands))
 
 - A command stops waiting when its client has pipelined 32 MiB of further commands behind it. The reply is the same as for a timeout.
 
@@ -69,7 +62,7 @@ const DIFFERENCES: &str = "
 
 **Client-side caching**
 
-- Reads from a client-side cache have [separate guarantees](guarantees.md#cached-reads). The target of `REDIRECT` must be a connection to the same node.
+- Reads from a client-side cache have [separate guarantees](../start/guarantees.md#cached-reads). The target of `REDIRECT` must be a connection to the same node.
 - Quorate sends some invalidations that Redis does not send: after `SWAPDB`, after changes to consumer groups, for a change that the cached reply already
   includes, and for the declared keys of a script that did not read them. Keys read by `XREAD` with `BLOCK`, or by `SORT` with patterns, are invalidated
   immediately after the reply.
@@ -79,26 +72,14 @@ const DIFFERENCES: &str = "
 
 **CONFIG and INFO**
 
-- `CONFIG SET` can change `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`), `latency-monitor-threshold`, `maxclients`, `maxmemory`,
-  `slowlog-log-slower-than`, `slowlog-max-len`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`. These changes only affect this node, and are lost when
-  it restarts.
-- `CONFIG SET` changes `notify-keyspace-events` and the [eviction settings](../operate/cache.md) permanently and for all nodes. These settings cannot be changed
-  inside `MULTI`.
-- For any other setting, `CONFIG SET` only accepts the current value. `CONFIG GET` only shows the Redis settings that are meaningful in Quorate.
-- `maxmemory` limits writes that add data. The effective limit is the lowest value among the members that keep their data in memory. `INFO memory` shows the
-  effective limit, and `CONFIG GET` shows the value configured on this node.
+- `CONFIG SET` changes most settings only on this node, until it restarts. Use [`quorate config set`](../operate/configuration.md) instead. Eviction settings are
+  cluster-wide and permanent, and cannot be changed inside `MULTI`. For a setting that cannot change, `CONFIG SET` accepts only the current value.
+- `CONFIG REWRITE`, `ACL LOAD` and `ACL SAVE` return an error. `CLIENT NO-EVICT` and `CLIENT NO-TOUCH` have no effect.
+- `INFO memory` shows the cluster's effective [memory limit](../operate/memory.md), whereas `CONFIG GET maxmemory` shows this node's setting.
 - `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.
-- `used_memory_lua` covers the main Lua interpreter of each shard, but not the interpreters of worker threads. `rdb_last_save_time` is the time of the last
-  scheduled backup, or the node's start time if there is none. `master_replid` is the same on all members, and does not change after an election.
-- `lazyfree_pending_objects` counts the keys of flushed databases and the other allocations that are waiting to be freed. This memory is included in
-  `used_memory`, but never causes a write to be refused. `lazyfreed_objects` counts the flushed keys and deleted large collections that have been freed.
-- `INFO commandstats` counts the commands that a script calls on the node that runs the script. That node is the leader, unless the script was sent with
-  `EVAL_RO`. These calls are counted with a duration of zero.
-- The durations in `INFO commandstats` and `latencystats` measure how long clients waited for the node, including the fsync of the Raft log and replication.
-  Redis only measures execution time. When a node replies to several pipelined commands at once, `commandstats` divides the time among them, while the
-  percentiles record the full time for each command.
-- `SLOWLOG` and `LATENCY` also measure how long clients waited. `MONITOR` does not show the commands that scripts call. See
-  [Find slow commands and hot keys](../operate/slow-commands.md).
+  `rdb_last_save_time` is the time of the last scheduled backup, or the node's start time if there is none.
+- The durations in `INFO`, `SLOWLOG` and `LATENCY` measure how long clients waited, including fsync and replication. Redis only measures execution time.
+- `MONITOR` does not show the commands that scripts call.
 - `LATENCY` only records the events `command` and `fast-command`. `MEMORY STATS` omits the fields that describe Redis' allocator and hash tables.
 
 **Other commands**
@@ -139,20 +120,18 @@ Commands have the time complexity that Redis documents, including inside scripts
 ## Scripts
 
 `EVAL` and its variants run Lua 5.1, as in Redis, and you can send them to any node. The leader executes the script and replicates the resulting writes, not the
-script itself. A script can therefore read the clock, use random numbers and, in a cluster without [shards](shards.md), access any key. Scripts differ from
-Redis as follows:
+script itself. A script can therefore read the clock, use random numbers, and access undeclared keys, subject to the
+[rules with shards](../operate/shard-rules.md). Scripts differ from Redis as follows:
 
 - A running script blocks other writes, but not reads. When the script exceeds the leader's `busy-reply-threshold` (5 seconds by default), writes and `EXEC`
   fail with `BUSY`, except for writes that reached the leader together with the script. `PING`, reads and queueing commands in `MULTI` continue to work.
 - `SCRIPT KILL` can be sent to any node. It always terminates the script and discards all of the script's writes, so there is no `UNKILLABLE` error.
-- If a script raises an error, its earlier writes are kept, as in Redis. If a script runs out of [Lua memory](memory.md#working-memory-of-commands), all of its writes are
-  discarded.
+- If a script raises an error, its earlier writes are kept, as in Redis. If a script runs out of Lua memory, all of its writes are discarded.
 - The script cache is replicated to all nodes and persists across restarts. It holds up to 500 scripts sent with `EVAL`, and up to 64 MiB of scripts loaded with
   `SCRIPT LOAD`. Each of these two sets is also limited to a sixteenth of `maxmemory`. Scripts that have not been used recently are evicted first. `EVAL_RO`
   does not cache its script, and `EVALSHA_RO` does not mark a script as recently used.
-- At the memory limit, a script that has already started writing can continue to write, but only [up to a limit](memory.md#the-memory-limit).
-- The writes and the reply of one script are limited to 48 MiB in total. Until all members run 0.4 or later, scripts can share it. A script that exceeds the
-  limit fails and changes nothing.
+- At the memory limit, a script that has already started writing can continue to write, but only [up to a limit](../operate/memory.md).
+- The writes and the reply of one script are limited to 48 MiB in total. A script that exceeds the limit fails and changes nothing.
 - Messages that a script publishes are delivered after the script's writes have been applied. In a transaction that contains scripts, `PUBLISH` is also executed
   as a script, so that all messages stay in order.
 - Scripts cannot call `LCS`, `DUMP` or `RESTORE`. Inside a script, `INFO` only returns the main fields of the sections `server`, `memory`, `replication` and
@@ -177,25 +156,13 @@ compatible between Quorate, Redis and Valkey.
   executes it. For `FCALL`, that node is the leader.
 - The flags `allow-stale`, `no-cluster` and `allow-cross-slot-keys` are accepted and listed, but have no effect.
 - As in Valkey, scripts and libraries can use `server` as an alias for `redis`.
-
-## Locks
-
-The lock classes of client libraries, such as redis-py's `Lock` and Redlock, work with Quorate. You can also implement a lock without scripts, which is cheaper,
-by using `SET` with `IFEQ`. Each owner needs a unique token, such as a random string:
-
-| Step | Command | Reply |
-|---|---|---|
-| Acquire | `SET lock TOKEN NX PX 30000` | `OK`, or nil if another client holds the lock |
-| Extend | `SET lock TOKEN IFEQ TOKEN PX 30000` | `OK`, or nil if the lock was lost |
-| Release | `DELEX lock IFEQ TOKEN`, or `DELIFEQ lock TOKEN` | 1, or 0 if the lock was lost |
-
-If the owner is paused for longer than the 30-second TTL, another client can acquire the lock without the first owner noticing. The protected resource should
-therefore also check a fencing token, such as an increasing number from `INCR`.
 ";
 
-/// The text before the commands on JSON documents.
-const JSON: &str = "\
-These commands operate on [JSON documents](../use/documents.md), and follow RedisJSON 2.8. They differ from RedisJSON in these cases:
+/// The section on the JSON commands.
+const JSON: &str = "
+## JSON
+
+The `JSON.*` commands operate on [JSON documents](../use/documents.md), and follow RedisJSON 2.8. They differ from RedisJSON in these cases:
 
 - A write that fails at one match changes nothing. A value that matches repeatedly is written once, and inner matches are written before outer matches.
 - Each write of a `JSON.MSET` sees the earlier writes, and each modified key gets one keyspace event.
@@ -206,12 +173,13 @@ These commands operate on [JSON documents](../use/documents.md), and follow Redi
 - A key of another type causes the standard `WRONGTYPE` error. Some other error messages are worded differently.
 - With a legacy path, the `JSON.NUM*` commands return only the last result and fail if no number matches, even in RESP3.
 - `JSON.DEBUG MEMORY` reports the size of Quorate's binary form.
-
 ";
 
-/// The text before the search commands.
-const SEARCH: &str = "\
-These commands [search hashes and JSON documents](../use/documents.md#search-documents), and follow RediSearch 2.10. They differ from RediSearch in these cases:
+/// The section on the search commands.
+const SEARCH: &str = "
+## Search
+
+The `FT.*` commands [search hashes and JSON documents](../use/documents.md#search-documents), and follow RediSearch 2.10. They differ from RediSearch in these cases:
 
 - There are no scores. Without `SORTBY`, results are in key order. Vector searches are exact, even on an `HNSW` field.
 - Scoring, highlighting, fuzzy and wildcard matching, geo fields, and vector types other than `FLOAT32` and `FLOAT64` are refused by name.
@@ -222,12 +190,13 @@ These commands [search hashes and JSON documents](../use/documents.md#search-doc
 - Scripts cannot call these commands. A transaction cannot contain `FT.CREATE`, and cannot read an index if it also writes or watches keys.
 - `FT.INFO` reports the definition, `num_docs`, `hash_indexing_failures`, `indexing` and a lower bound for `percent_indexed`.
   Other statistics are 0, empty or omitted.
-
 ";
 
 /// The text before the commands on versioned keys.
-const VERSIONED: &str = "\
-These commands operate on [versioned keys](guarantees.md#versioned-keys), a key space with etcd's data model that is separate from the Redis databases. The
+const VERSIONED: &str = "
+## Versioned
+
+The `VKV.*` commands exist only in Quorate, and operate on [versioned keys](../start/data-model.md#versioned-keys), the keys that etcd clients use. The
 commands work inside `MULTI`, but not in scripts. This example creates `/lock` with lease 7 if the key does not exist, and otherwise reads the key:
 
 ```text
@@ -261,53 +230,46 @@ fn put_missing(page: &mut String) {
     }
 }
 
+/// Appends the table of command names, with one row for each family.
+fn put_supported(page: &mut String) {
+    page.push_str("\n## Supported commands\n\n| Group | Commands |\n|---|---|\n");
+    let mut families: Vec<Family> = command::all().map(|spec| spec.family).collect();
+    families.dedup();
+    for family in families {
+        let specs = command::all().filter(|spec| spec.family == family);
+        let names: Vec<String> = specs.map(name_with_subcommands).collect();
+        page.push_str(&format!("| {} | {} |\n", family::name(family), names.join(", ")));
+    }
+}
+
+/// Formats a command's name, followed by its subcommands other than HELP in parentheses.
+fn name_with_subcommands(spec: &Spec) -> String {
+    let rows = subcommands::of(spec.id).filter(|row| row.name != "HELP");
+    let names: Vec<String> = rows.map(|row| format!("`{}`", row.name)).collect();
+    if names.is_empty() {
+        return format!("`{}`", spec.name);
+    }
+    format!("`{}` ({})", spec.name, names.join(", "))
+}
+
+/// Appends the syntax of the commands on versioned keys, which the Redis manual does not cover.
+fn put_versioned(page: &mut String) {
+    page.push_str(VERSIONED);
+    page.push_str("| Command | What it does |\n|---|---|\n");
+    for spec in command::all().filter(|spec| spec.family == Family::Versioned) {
+        let syntax = spec.syntax.replace('|', "\\|");
+        page.push_str(&format!("| `{} {syntax}` | {} |\n", spec.name, spec.summary));
+    }
+}
+
 /// The page, in full.
 pub fn commands_markdown() -> String {
     let mut page = HEAD.to_owned();
+    put_supported(&mut page);
     put_missing(&mut page);
     page.push_str(DIFFERENCES);
-    let mut family: Option<Family> = None;
-    for spec in command::all() {
-        if family != Some(spec.family) {
-            family = Some(spec.family);
-            let mut title = family::name(spec.family).replace('-', " ").replace("json", "JSON");
-            if let Some(first) = title.get_mut(..1) {
-                first.make_ascii_uppercase();
-            }
-            page.push_str(&format!("\n## {title}\n\n"));
-            if spec.family == Family::Versioned {
-                page.push_str(VERSIONED);
-            } else if spec.family == Family::Json {
-                page.push_str(JSON);
-            } else if spec.family == Family::Search {
-                page.push_str(SEARCH);
-            }
-            page.push_str(
-                "| Command | What it does | Kind | Cost | Since |\n|---|---|---|---|---|\n",
-            );
-        }
-        let rows: Vec<_> = subcommands::of(spec.id).collect();
-        if rows.is_empty() || spec.id == CommandId::Command {
-            let syntax = if rows.is_empty() { spec.syntax } else { "" };
-            line(&mut page, spec, spec.name, syntax, spec.summary, spec.since);
-        }
-        for row in rows {
-            let name = format!("{} {}", spec.name, row.name);
-            line(&mut page, spec, &name, row.syntax, row.summary, row.since);
-        }
-    }
+    page.push_str(JSON);
+    page.push_str(SEARCH);
+    put_versioned(&mut page);
     page
-}
-
-fn line(page: &mut String, spec: &Spec, name: &str, syntax: &str, summary: &str, since: &str) {
-    let usage = format!("{name} {syntax}").trim_end().replace('|', "\\|");
-    let kind = match (spec.flags.has(Flags::READ), spec.flags.has(Flags::WRITE)) {
-        (true, _) => "read",
-        (_, true) if spec.flags.has(Flags::DENYOOM) => "write, may grow",
-        (_, true) => "write",
-        _ => "local",
-    };
-    let cost = spec.complexity.trim_end_matches('.').replace('|', "\\|");
-    let summary = summary.replace('|', "\\|");
-    page.push_str(&format!("| `{usage}` | {summary} | {kind} | {cost} | {since} |\n"));
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Stock clients on three nodes, while the node that they use fails.
 
-Each client in CLIENTS runs with the settings of docs/use/connect.md. It writes the keys NAME:1, NAME:2, ... and prints `ok N` for
+Each client in CLIENTS runs with the settings of docs/use/clients.md. It writes the keys NAME:1, NAME:2, ... and prints `ok N` for
 each write that was acknowledged, and `error N TEXT` for the others. A job queue prints `ok N` for a job that it has queued, and its
 worker `done N`. The leader comes first in every list of addresses, and is the node that fails.
 

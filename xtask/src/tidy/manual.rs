@@ -8,12 +8,10 @@ use super::tree::Tree;
 /// The table of contents. mdBook leaves out the pages that are not in it.
 pub(super) const SUMMARY: &str = "docs/SUMMARY.md";
 /// The folders below `docs` that are for look-up, and have no limit. All other pages are guides.
-const LOOK_UP: [&str; 3] = ["reference/", "internals/", "decisions/"];
-/// Paths that releases print. Each file only points to the page's new place.
-const MOVED: [&str; 4] = ["GUARANTEES.md", "HTTP.md", "KUBERNETES.md", "LIBRARY.md"];
-const GUIDE_WORDS_MAX: usize = 2_000;
+const LOOK_UP: [&str; 3] = ["reference/", "internals/", "design/"];
+const GUIDE_WORDS_MAX: usize = 2_500;
 const ALERTS: &str = "packaging/monitoring/alerts.yml";
-const RUNBOOKS: &str = "docs/operate/alerts.md";
+const RUNBOOKS: &str = "docs/operate/troubleshooting.md";
 
 /// The pages, by their path below `docs`.
 fn pages(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
@@ -42,12 +40,12 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (page, words) in guides(tree).filter(|(_, words)| *words > GUIDE_WORDS_MAX) {
         let message =
-            format!("{words} words, above {GUIDE_WORDS_MAX}: move details to docs/reference");
+            format!("{words} words, above {GUIDE_WORDS_MAX}: move details beside the code");
         findings.push(Finding::new(&format!("docs/{page}"), 0, message));
     }
 
     let listed = links(tree.text(SUMMARY).unwrap_or_default());
-    for (page, _) in pages(tree).filter(|(page, _)| !MOVED.contains(page)) {
+    for (page, _) in pages(tree) {
         if !listed.iter().any(|link| link.target == page) {
             findings.push(Finding::new(SUMMARY, 0, format!("{page} has no line here")));
         }
@@ -82,20 +80,20 @@ mod tests {
         assert_eq!(findings_of(&["use/a.md"], GUIDE_WORDS_MAX).len(), 0);
         assert_eq!(
             findings_of(&["use/a.md", "reference/a.md"], GUIDE_WORDS_MAX + 1),
-            ["docs/use/a.md: 2001 words, above 2000: move details to docs/reference"]
+            ["docs/use/a.md: 2501 words, above 2500: move details beside the code"]
         );
     }
 
     #[test]
     fn a_page_that_the_book_would_lack_is_reported() {
-        let tree = Tree::of(&[(SUMMARY, ""), ("docs/decisions/1.md", ""), ("docs/HTTP.md", "")]);
-        assert_eq!(check(&tree), [Finding::new(SUMMARY, 0, "decisions/1.md has no line here")]);
+        let tree = Tree::of(&[(SUMMARY, ""), ("docs/design/1.md", "")]);
+        assert_eq!(check(&tree), [Finding::new(SUMMARY, 0, "design/1.md has no line here")]);
     }
 
     #[test]
     fn an_alert_without_a_section_is_reported() {
         let tree = Tree::of(&[
-            (SUMMARY, "- [x](operate/alerts.md)\n"),
+            (SUMMARY, "- [x](operate/troubleshooting.md)\n"),
             (ALERTS, "  - alert: Old\n  - alert: New\n"),
             (RUNBOOKS, "# Alerts\n\n## Old\n"),
         ]);

@@ -7,7 +7,8 @@ pub const MISSING: &[(&str, &[&str])] = &[
     ("nodes replicate through Raft; `quorate export` writes an RDB file", &["PSYNC"]),
     ("stop a node with SIGTERM", &["SHUTDOWN"]),
     (
-        "writes are always on disk before they are acknowledged; `quorate backup` creates a backup",
+        "writes are always on disk before they are acknowledged; `quorate backup create` creates \
+         a backup",
         &["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
     ),
     (

@@ -3,6 +3,10 @@
 //!
 //! The original command is executed in a dry run, and the records that it writes are split into
 //! pieces. This module is therefore independent of how each data type stores its elements.
+//!
+//! A command is staged if it reads more than 8,192 elements. It runs as one long entry instead if
+//! its result exceeds 512 MiB, if it has more than 1,024 arguments, or if it copies a stream that
+//! has ever had a consumer group.
 
 mod pieces;
 

@@ -1,5 +1,12 @@
 //! Implements INFO, which reports node and front-end statistics in the standard Redis sections and
 //! in Quorate's own sections.
+//!
+//! Some fields differ from Redis. `used_memory_lua` covers the main interpreter of each shard, but
+//! not those of worker threads. `lazyfree_pending_objects` counts flushed keys and other
+//! allocations that are waiting to be freed; their memory never causes a write to be refused.
+//! `commandstats` counts a script's calls on the node that runs the script, with a duration of
+//! zero. It divides the time of pipelined commands that complete together, whereas the percentiles
+//! record the full time for each command.
 
 mod shards;
 

@@ -2,7 +2,7 @@
 //! operation has replaced it.
 //!
 //! The check uses the final reads, which run after all faults have ended. See
-//! `docs/concepts/promises.md`, and Haerder and Reuter, *Principles of transaction-oriented
+//! `docs/start/guarantees.md`, and Haerder and Reuter, *Principles of transaction-oriented
 //! database recovery*, 1983.
 
 use super::violation::Violation;

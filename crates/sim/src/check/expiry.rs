@@ -1,7 +1,7 @@
 //! Checks that an expired key never reappears, regardless of leader changes and clock faults.
 //!
 //! A read that finds the key missing proves that its TTL has elapsed, and the cluster's time never
-//! moves backwards ("Time to live" in `docs/reference/guarantees.md`). The rule follows Gray and
+//! moves backwards ("Time to live" in `docs/start/guarantees.md`). The rule follows Gray and
 //! Cheriton, *Leases*, 1989, where a lease expires by the clock of the server that granted it.
 
 use std::collections::BTreeMap;

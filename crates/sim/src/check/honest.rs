@@ -1,7 +1,7 @@
 //! Checks that no client reads a value that was never written, or a value whose write was reported
 //! as "not applied".
 //!
-//! See `docs/concepts/promises.md`. Reading the value of a rejected write is an aborted read (G1a
+//! See `docs/start/guarantees.md`. Reading the value of a rejected write is an aborted read (G1a
 //! in Adya, *Weak consistency*, 1999).
 
 use std::collections::BTreeMap;

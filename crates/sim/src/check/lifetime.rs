@@ -3,7 +3,7 @@
 //! When clocks jump, drift or stop, timestamps can be wrong by as much as the clocks disagree.
 //! Without such faults, every leader's timestamp is the true time. A key that was set between `t1`
 //! and `t2` must then expire between `t1 + TTL` and `t2 + TTL`, to the millisecond. This is the
-//! guarantee "Time to live" in `docs/reference/guarantees.md`, with a clock skew of zero.
+//! guarantee "Time to live" in `docs/start/guarantees.md`, with a clock skew of zero.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

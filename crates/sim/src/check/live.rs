@@ -27,7 +27,7 @@ pub const FIRST_WRITE: Duration = Duration::from_secs(2);
 pub const EVERYTHING: Duration = Duration::from_secs(30);
 
 /// What a voter in doubt logs, and a node that has lost its data and asks to be added again. If
-/// both come after the faults, there may rightly be no leader (`faults.md`, *a log in doubt*).
+/// both come after the faults, there may rightly be no leader (`guarantees.md`, *a log in doubt*).
 pub const IN_DOUBT_AND_LOST: [&str; 2] = ["may have lost the end of its log", "not added yet"];
 
 /// How long the cluster needed for each step of its recovery, from the first request on.

@@ -1,5 +1,5 @@
 //! Checks that no node panics. A node that cannot continue safely must report the reason and stop
-//! ("Fatal errors" in `docs/reference/faults.md`), so a panic means that the node reached an
+//! ("Damage" in `docs/start/guarantees.md`), so a panic means that the node reached an
 //! unforeseen state.
 
 use super::violation::Violation;

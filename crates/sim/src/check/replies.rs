@@ -1,5 +1,5 @@
 //! Checks that every reply has a form that is valid for its command. The *Reply* sections of the
-//! Redis documentation define the valid forms, and `docs/reference/http.md` defines them for HTTP.
+//! Redis documentation define the valid forms, and `crates/http/HTTP.md` defines them for HTTP.
 
 use super::violation::Violation;
 use crate::history::{Command, Condition, History, Outcome, Reply};

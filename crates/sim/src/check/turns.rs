@@ -1,5 +1,5 @@
 //! Checks that no event loop iteration exceeds its work budget ("Large commands" in
-//! `docs/reference/guarantees.md`).
+//! `docs/start/guarantees.md`).
 //!
 //! Computation takes no time in the simulator. On a real host, a long iteration delays heartbeats
 //! and can make a leader lose leadership.

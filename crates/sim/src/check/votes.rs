@@ -1,7 +1,7 @@
 //! Checks that every member that should vote is a voter at the end of the run.
 //!
 //! A member that gave up its vote because of corruption regains the vote after fetching the missing
-//! data ("Damage" in `docs/reference/faults.md`). A new or promoted member becomes a voter after
+//! data ("Damage" in `docs/start/guarantees.md`). A new or promoted member becomes a voter after
 //! catching up. A member that remained a learner would silently leave the cluster with one voter
 //! too few.
 

@@ -4,7 +4,7 @@
 //! After a false alarm, that reaction would discard data needlessly. No combination of kills, power
 //! failures, full disks and failed writes or syncs changes acknowledged data, so recovery must
 //! distinguish their effects from corruption. See Alagappan et al., *Protocol-aware recovery for
-//! consensus-based storage*, 2018, and the rule in `docs/reference/faults.md` that a node never
+//! consensus-based storage*, 2018, and the rule in `docs/start/guarantees.md` that a node never
 //! starts with less data than it has acknowledged.
 
 use std::collections::BTreeMap;

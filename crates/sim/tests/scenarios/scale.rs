@@ -1,5 +1,5 @@
 //! Tests that an idle node's traffic and the cost of a command do not grow with the cluster, given
-//! the same number of replicas per node. `docs/reference/performance.md` lists the measurements.
+//! the same number of replicas per node. `bench/README.md` lists the measurements.
 #![allow(clippy::print_stdout, reason = "the figures are for the manual")]
 
 use std::cell::Cell;

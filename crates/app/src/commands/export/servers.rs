@@ -1,5 +1,10 @@
 //! Determines which Redis and Valkey releases can load an export, based on the file's RDB version
 //! and content.
+//!
+//! A server rejects the whole file because of one value. Redis 8.8 and Valkey 9.1 encode a stream
+//! field or value of exactly 16,378 or 2,097,146 bytes differently from earlier releases, so no
+//! file with such an entry loads everywhere. Redis also rejects a hash field that expires after the
+//! year 10889.
 
 use quorate_api::backup::Target;
 use quorate_client::halt::key_name;

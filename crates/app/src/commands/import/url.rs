@@ -1,5 +1,10 @@
 //! Parses the URL of an import source, in the forms that client libraries accept. Error messages
 //! quote only option names, because any other part of the URL could belong to a password.
+//!
+//! The form is `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB][?OPTION=VALUE&...]`, and flags override
+//! the URL. Options that weaken certificate verification are ignored with a notice, as are unknown
+//! options. An unknown option with `ssl` or `tls` in its name is rejected, because it may request a
+//! security check that the import does not perform.
 
 use quorate::address::{self, Address};
 

@@ -4,6 +4,11 @@
 //! The lease is guaranteed to exist for one TTL after the last confirmed renewal was *sent*. The
 //! child process is killed before that deadline, so it never runs at the same time as the process
 //! of the next lock holder.
+//!
+//! Signals are forwarded to the child and its descendants. If the child exits after a signal, the
+//! lock is held until the descendants have exited, and they are killed after one TTL. If standard
+//! input is a terminal, only the child is signalled. A deleted lock key is detected at the next
+//! renewal.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::pending;

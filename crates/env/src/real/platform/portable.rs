@@ -2,6 +2,10 @@
 //!
 //! Syncing needs no fallback: on macOS, the standard library implements both `sync_data` and
 //! `sync_all` with `F_FULLFSYNC`, which also flushes the drive's cache.
+//!
+//! Without direct I/O, the log at startup and a backup under verification may be read from the page
+//! cache, so damage on the drive can go unnoticed. On a copy-on-write file system such as APFS,
+//! preallocation does not guarantee that a later write succeeds.
 
 use std::fs::File;
 use std::io;
