@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 /// Uses jemalloc because, unlike glibc's allocator, it returns free pages to the operating system
-/// (`docs/decisions/0056`).
+/// (`docs/design/memory.md`).
 #[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -49,7 +49,7 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
 fn tls_config() -> Result<Arc<ClientConfig>, Fault> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(CA).context(CA)?).context(CA)?;
-    #[expect(deprecated, reason = "the nodes use the same: docs/decisions/0024")]
+    #[expect(deprecated, reason = "the nodes use the same: docs/design/security.md")]
     let provider = rustls::crypto::ring::default_provider();
     let config = ClientConfig::builder_with_provider(Arc::new(provider));
     let config = config.with_safe_default_protocol_versions().context("versions of TLS")?;

@@ -2,7 +2,7 @@
 //! renders it for the documentation.
 //!
 //! Cargo rejects only cycles, whereas this check rejects every dependency between our crates that
-//! is not in the table. Adding such a dependency requires a decision record.
+//! is not in the table. Adding such a dependency requires a reason in a design note.
 
 use crate::generated;
 use crate::metadata::{self, Package, Scope};
@@ -138,7 +138,7 @@ fn check(packages: &[Package]) -> Vec<String> {
         match CRATES.iter().find(|row| row.package == package.name) {
             Some(row) => check_row(row, package, &mut complaints),
             None => complaints.push(format!(
-                "{}: no crate of this name: give it a row in xtask/src/arrows.rs, with a decision record",
+                "{}: no crate of this name: give it a row in xtask/src/arrows.rs, and explain it in docs/design",
                 package.name
             )),
         }

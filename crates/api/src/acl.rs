@@ -2,7 +2,7 @@
 //! may execute the command.
 //!
 //! A [`User`] is built by applying rules such as `+@read` and `~app:*` in order. A [`User`] does
-//! not contain its own name and is independent of how users are stored (`docs/decisions/0025`).
+//! not contain its own name and is independent of how users are stored (`docs/design/security.md`).
 
 mod allowed;
 mod denied;

@@ -1,5 +1,5 @@
 //! Defines alarms, which report persistent conditions such as refused writes, unsafe backups or a
-//! member that cannot catch up (`docs/decisions/0052`). A node raises and clears alarms
+//! member that cannot catch up (`docs/design/administration.md`). A node raises and clears alarms
 //! automatically.
 
 use crate::shards::ShardId;

@@ -1,4 +1,4 @@
-//! Defines the records that front-ends write to the audit log (`docs/decisions/0027`).
+//! Defines the records that front-ends write to the audit log (`docs/design/security.md`).
 //!
 //! A [`Record`] contains the names of users, commands, keys and settings. It never contains a
 //! password or the value of a key: the code that creates the record omits them.

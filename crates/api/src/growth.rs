@@ -1,5 +1,5 @@
 //! Defines the operations with which an operator splits shards, and the progress report of a split
-//! (`docs/decisions/0074`).
+//! (`docs/design/shards.md`).
 
 use std::fmt;
 

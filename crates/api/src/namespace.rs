@@ -1,4 +1,4 @@
-//! Defines namespaces, which give applications their own shards (`docs/decisions/0080`).
+//! Defines namespaces, which give applications their own shards (`docs/design/shards.md`).
 //!
 //! A namespace is a set of key prefixes, and all other keys form the default namespace. Each
 //! namespace has its own 16,384 hash slots, and a shard owns slots of exactly one namespace. A

@@ -1,5 +1,5 @@
 //! Describes the placement of shard replicas on nodes, and the moves that change the placement
-//! (`docs/decisions/0075`).
+//! (`docs/design/shards.md`).
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Defines the member policy, under which the leader promotes and replaces voters automatically
-//! (`docs/decisions/0067`).
+//! (`docs/design/membership.md`).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Determines the scope of a request in a sharded cluster, which is the part of the data that the
-//! request accesses (`docs/decisions/0071`).
+//! request accesses (`docs/design/shards.md`).
 //!
 //! The router uses the scope to select a Raft group, and a script's calls are checked against the
 //! script's scope. The rules depend on the [namespaces](crate::namespace), but not on the number of

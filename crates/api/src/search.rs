@@ -1,5 +1,5 @@
 //! Defines the parts of the search commands on which front-ends, routers and replicas must agree
-//! (`docs/decisions/0090`).
+//! (`docs/design/documents.md`).
 
 pub(crate) mod resp3;
 

@@ -1,4 +1,5 @@
-//! Defines shards and the map that assigns hash slots to their Raft groups (`docs/decisions/0070`).
+//! Defines shards and the map that assigns hash slots to their Raft groups
+//! (`docs/design/shards.md`).
 
 mod changes;
 mod map;

@@ -1,5 +1,5 @@
 //! Defines the API for versioned keys, an etcd-compatible key space with revisions, history and
-//! leases (`docs/decisions/0045`).
+//! leases (`docs/design/etcd.md`).
 //!
 //! Each request is a `VKV.*` command. [`Request`] encodes the command and parses its reply, so a
 //! front-end can execute it through a [`Session`](crate::Session) or a [`Handle`](crate::Handle)

@@ -1,5 +1,5 @@
 //! Manages the log archive, which stores committed Raft log entries next to the backups for
-//! point-in-time recovery (`docs/decisions/0065`).
+//! point-in-time recovery (`docs/design/backups.md`).
 //!
 //! ```text
 //!   backups      B                 B                  B              B

@@ -1,4 +1,4 @@
-//! Encrypts and decrypts files in the age format (`docs/decisions/0066`), either individually or
+//! Encrypts and decrypts files in the age format (`docs/design/backups.md`), either individually or
 //! through a wrapper around a backup location.
 //!
 //! A wrong key or damaged content is reported as a [`BackupError`] inside an [`io::Error`].

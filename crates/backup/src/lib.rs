@@ -1,5 +1,5 @@
-//! Creates scheduled backups, and stores them in directories or S3 buckets (`docs/decisions/0041`).
-//! This crate also manages the log archive in the same location (`docs/decisions/0065`).
+//! Creates scheduled backups, and stores them in directories or S3 buckets
+//! (`docs/design/backups.md`). This crate also manages the log archive in the same location.
 //!
 //! All I/O is blocking and runs on dedicated threads. The threads access the node like any other
 //! client, through a [`quorate_api::Handle`], so an unresponsive backup location cannot block the

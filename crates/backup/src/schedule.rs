@@ -5,6 +5,11 @@
 //! compare-and-set, and renews the claim while it works. If the record stays unchanged for too
 //! long, another member takes over. The scheduler thread never accesses the backup location itself,
 //! so it can still renew or release the claim when the location hangs.
+//!
+//! The members compete for each backup with a compare-and-set on a replicated record. Letting the
+//! leader appoint a member would need more peer messages and more state on the event loop.
+//! Intervals start at multiples of their length, by the timestamps of log entries, so delays do not
+//! accumulate and a member with a wrong clock cannot start early.
 
 mod record;
 #[cfg(test)]

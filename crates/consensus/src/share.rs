@@ -1,4 +1,4 @@
-//! Divides a node's resource limits among the replicas that it hosts (`docs/decisions/0073`).
+//! Divides a node's resource limits among the replicas that it hosts (`docs/design/memory.md`).
 
 /// With less than this, one ordinary entry would fill a queue.
 const BYTES_MIN: usize = 1024 * 1024;

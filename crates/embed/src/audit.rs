@@ -1,5 +1,5 @@
 //! Writes the audit log, which contains one JSON line for each security-relevant event
-//! (`docs/decisions/0027`).
+//! (`docs/design/security.md`).
 //!
 //! The protocol servers add lines to an in-memory queue without waiting for the disk. A worker
 //! thread writes the queued lines to the file.

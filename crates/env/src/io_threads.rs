@@ -1,5 +1,5 @@
 //! Offloads the system calls and TLS processing of connections to I/O threads, while protocol
-//! handling stays on the event loop (`docs/decisions/0050`).
+//! handling stays on the event loop (`docs/design/event-loop.md`).
 //!
 //! ```text
 //!   the loop                          an I/O thread
@@ -9,6 +9,10 @@
 //! The queues are small and behave like socket buffers, so protocol code sees the same behaviour as
 //! with a socket, including backpressure from a slow client. If an [`Env`](crate::Env) has no
 //! threads, as in the simulator, both sides run as tasks on one thread.
+//!
+//! Connections on different threads can reach the event loop in a different order than they reached
+//! the host. The threads also wait for input, because each read would otherwise wake the event loop
+//! first.
 
 mod pump;
 mod queues;

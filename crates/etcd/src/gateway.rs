@@ -3,6 +3,8 @@
 //!
 //! The HTTP server forwards these requests to the gateway. The request body is read completely
 //! first, so a client can't add requests to a watch stream after the stream has started.
+//!
+//! The gateway has no WebSocket transport, because none of the tested clients uses it.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

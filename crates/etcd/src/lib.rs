@@ -1,5 +1,5 @@
 //! Implements etcd's v3 API: a gRPC server, the JSON gateway, and a small client
-//! (`docs/decisions/0047`).
+//! (`docs/design/etcd.md`).
 //!
 //! Both the gRPC server and the gateway create a [`call::Call`], whose messages the `services`
 //! module translates into [`quorate_api::versioned`] requests. This crate is independent of storage

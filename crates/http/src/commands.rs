@@ -1,4 +1,4 @@
-//! Serves `/v1/commands`, which runs Redis commands sent as JSON (`docs/decisions/0040`).
+//! Serves `/v1/commands`, which runs Redis commands sent as JSON (`docs/design/administration.md`).
 //!
 //! Each request opens its own in-process Redis connection, authenticated as the request's user.
 //! Permissions, limits and audit logging therefore work as for any other Redis client.

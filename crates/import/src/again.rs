@@ -65,7 +65,7 @@ fn is_inexact(args: Args<'_>) -> bool {
     match args.at(0).to_ascii_uppercase().as_slice() {
         b"SORT" | b"GEOSEARCHSTORE" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" => true,
         // These writes can differ if a path has repeated or nested matches, or if a number is
-        // rounded or overflows (`docs/decisions/0088`).
+        // rounded or overflows (`docs/design/documents.md`).
         b"JSON.NUMINCRBY" | b"JSON.NUMMULTBY" | b"JSON.NUMPOWBY" => true,
         b"JSON.MSET" => args.iter_from(2).step_by(3).any(may_match_many),
         name if name.starts_with(b"JSON.") => may_match_many(args.at(2)),

@@ -1,4 +1,4 @@
-//! Restores keys from a backup into a cluster that is serving clients (`docs/decisions/0035`).
+//! Restores keys from a backup into a cluster that is serving clients (`docs/design/backups.md`).
 //!
 //! The input consists of one RDB file per Raft group. Each key is restored atomically, so there is
 //! no progress to save: after an interruption, the same command starts from the beginning.

@@ -1,5 +1,8 @@
 //! Batches the keys and commands of one source shard into blocks. A block is a transaction for the
 //! destination cluster that also stores the import's position in the source.
+//!
+//! Keys are not sorted before they are sent. Sorting gains nothing within a block, and sorting
+//! larger runs costs the importer as much as it saves the node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Routes imported keys and commands to the cluster's Raft groups (`docs/decisions/0035`).
+//! Routes imported keys and commands to the cluster's Raft groups (`docs/design/backups.md`).
 //!
 //! A route covers the keys that one transaction may contain. An unsharded cluster has a single
 //! route for everything. In a sharded cluster, that route leads to the root group and carries only

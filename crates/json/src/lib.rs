@@ -1,4 +1,4 @@
-//! Stores, queries and modifies JSON documents (`docs/decisions/0088`).
+//! Stores, queries and modifies JSON documents (`docs/design/documents.md`).
 //!
 //! ```text
 //!   text ──► parse ──► Document ──► Value ─┬─► read::*  ──► text, or a result per match

@@ -1,9 +1,13 @@
 //! Implements the search commands, and maintains the postings of their indexes
-//! (`docs/decisions/0090`).
+//! (`docs/design/documents.md`).
 //!
 //! A search tests each candidate against its current value. The candidates are the keys in the
 //! query's postings, plus the queued keys whose postings are outdated. Background indexing
 //! therefore affects the speed of a search, but never its result.
+//!
+//! The memory estimate of a write omits its queue records, which is why only a few indexes may
+//! cover one key. The replica checks the permissions for an index's keys, so these denials do not
+//! appear in ACL LOG or ACL DRYRUN.
 
 mod candidates;
 mod content;

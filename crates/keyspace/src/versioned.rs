@@ -1,5 +1,5 @@
 //! Implements the versioned keys, which follow etcd's data model and are stored separately from the
-//! Redis keys (`docs/decisions/0045`).
+//! Redis keys (`docs/design/etcd.md`).
 //!
 //! [`layout`] defines the records. A [`View`] reads them at a given revision, and a [`Writer`]
 //! creates the next revision. Redis commands, expiry and eviction never affect versioned keys.

@@ -1,5 +1,5 @@
 //! Coordinates the archive, a continuous copy of the Raft log in the backup location that enables
-//! point-in-time recovery (`docs/decisions/0065`). This module tracks how much of the log is
+//! point-in-time recovery (`docs/design/backups.md`). This module tracks how much of the log is
 //! archived, decides which member uploads next, and retains unarchived entries in the log.
 //!
 //! ```text

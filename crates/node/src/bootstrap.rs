@@ -21,7 +21,7 @@
 //! plan. If a node loses its disk between pledging and starting, the other nodes can't start, and
 //! can't determine whether that node had started. They wait and report the problem. None of them
 //! holds data yet, so an operator can empty their directories and restart them. See
-//! `docs/decisions/0011-bootstrapping-together.md`.
+//! `docs/design/membership.md`.
 //!
 //! The initial state is byte-identical on all initial members. It omits addresses, which may still
 //! change. The first leader adds the addresses as ordinary address updates.

@@ -1,8 +1,13 @@
-//! Gossips the cluster-wide settings that an operator has configured (`docs/decisions/0063`).
+//! Gossips the cluster-wide settings that an operator has configured
+//! (`docs/design/administration.md`).
 //!
 //! Each member lists these settings in its health reports, and the highest version of a setting
 //! wins. This module only transports them. The program that runs the node validates, applies and
 //! stores them, and then publishes them with [`crate::Node::publish_settings`].
+//!
+//! An update is never withdrawn, because a member that missed it would then enforce an older value.
+//! A reset is an update without a value. An update is lost if all members that received it are
+//! lost.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Automatic compaction: the leader compacts the history of versioned keys when it is too old or
-//! too large (`docs/decisions/0046`). Many clients never compact, and losing history is better than
+//! too large (`docs/design/etcd.md`). Many clients never compact, and losing history is better than
 //! rejecting writes.
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Refuses a joining node that would lower the cluster's memory limit (`docs/decisions/0063`).
+//! Refuses a joining node that would lower the cluster's memory limit
+//! (`docs/design/administration.md`).
 //!
 //! The lowest limit of all members applies to the whole cluster. Checking it once, at admission,
 //! covers learners and spares as well as their later promotion and the shards that they receive.

@@ -1,5 +1,5 @@
 //! Advances the replicated clock by which the leases of versioned keys expire
-//! (`docs/decisions/0046`).
+//! (`docs/design/etcd.md`).
 //!
 //! The leader periodically proposes a *step*: a `VKV.TICK` command that means "advance the clock to
 //! T". T is the clock value that the leader has applied, plus the monotonic time elapsed since

@@ -1,5 +1,5 @@
 //! Implements the duties of a [`Node`] as a member of the root group or of a shard
-//! (`docs/decisions/0070`). The crate `shards` runs all members of a process, and passes
+//! (`docs/design/shards.md`). The crate `shards` runs all members of a process, and passes
 //! [`RootReport`] and [`ShardReport`] between them.
 
 pub(crate) mod directories;

@@ -1,5 +1,5 @@
 //! Fences the old cluster after `quorate recover --take-over` has created a new cluster from its
-//! data (`docs/decisions/0068`).
+//! data (`docs/design/membership.md`).
 //!
 //! Old members learn of the take-over in three ways. Each uses a handshake, and so is authenticated
 //! by the cluster secret:

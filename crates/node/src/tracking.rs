@@ -3,7 +3,7 @@
 //!
 //! Every member applies all log entries, so each member serves its own connections and no tracking
 //! state is replicated. If the node may have missed a change, or if per-key invalidation would take
-//! too long, it invalidates the entire cache of every tracking client (`docs/decisions/0036`).
+//! too long, it invalidates the entire cache of every tracking client (`docs/design/clients.md`).
 
 mod freshness;
 mod prefixes;

@@ -1,10 +1,13 @@
-//! Serves etcd-style watches on versioned keys (`docs/decisions/0046`).
+//! Serves etcd-style watches on versioned keys (`docs/design/etcd.md`).
 //!
 //! Every member stores the whole history, so each member serves its own watchers and no watch state
 //! is replicated. The code that applies log entries is unaware of watchers. Instead, this module
 //! notices that the revision has increased and reads the changes as a client would, so snapshots
 //! need no special handling. `table` holds the watchers and decides which history to read, and this
 //! file performs the reads.
+//!
+//! While a node has any watcher, it reads the changes of all versioned keys. A node that applies a
+//! change together with its compaction cancels the watchers that need that change.
 
 mod index;
 mod interval;

@@ -1,4 +1,4 @@
-//! Reads and writes the RDB files and DUMP payloads of Redis and Valkey (`docs/decisions/0034`).
+//! Reads and writes the RDB files and DUMP payloads of Redis and Valkey (`docs/design/backups.md`).
 //!
 //! A value of any size is represented as a sequence of chunks called [`Piece`]s, regardless of how
 //! the server encoded it.

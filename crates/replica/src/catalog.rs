@@ -1,5 +1,5 @@
 //! Maintains the catalog, which consists of the member table and the cluster format that this
-//! group's log has set (`docs/decisions/0030`).
+//! group's log has set (`docs/design/shards.md`).
 //!
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.

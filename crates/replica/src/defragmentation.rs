@@ -1,5 +1,5 @@
 //! Defragments the memory engine while the process uses much more memory than its configured limit
-//! (`docs/decisions/0056`).
+//! (`docs/design/memory.md`).
 
 use std::time::Duration;
 

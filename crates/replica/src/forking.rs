@@ -1,5 +1,5 @@
 //! Performs a replica's role in a shard split, either as a member of the parent group or as a
-//! learner that forks into the new shard (`docs/decisions/0074`).
+//! learner that forks into the new shard (`docs/design/shards.md`).
 
 use bytes::Bytes;
 use quorate_api::shards::ShardId;

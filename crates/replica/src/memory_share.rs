@@ -1,10 +1,13 @@
 //! Shares a node's memory and disk space among its replicas in a sharded cluster
-//! (`docs/decisions/0073`).
+//! (`docs/design/memory.md`).
 //!
 //! Each replica updates its data size in a node-wide counter after applying an entry and before
 //! replying. Followers report their node's total to the leader. The leader admits or rejects a
 //! request based on the fullest of these nodes, just as an unsharded node does based on its own
 //! data.
+//!
+//! A node can briefly exceed its limit: each shard's leader may admit one request just below the
+//! limit, and a report omits the writes that the node has not applied yet.
 
 mod parts;
 mod profile;

@@ -1,5 +1,5 @@
-//! Runs Lua scripts and functions (`docs/decisions/0019`). The log contains a script's effects, so
-//! applying an entry never runs a script.
+//! Runs Lua scripts and functions (`docs/design/scripts.md`). The log contains a script's effects,
+//! so applying an entry never runs a script.
 //!
 //! ```text
 //!   EVAL, FCALL        ─► a trial on the leader ─► an entry with the reply and the writes   propose

@@ -1,6 +1,6 @@
 //! Defines the system record that identifies a Raft group as the root group or as a shard
-//! (`docs/decisions/0070`). The record is either part of the group's initial state or written by a
-//! split.
+//! (`docs/design/shards.md`). The record is either part of the group's initial state or written by
+//! a split.
 
 use std::sync::Arc;
 

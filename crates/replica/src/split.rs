@@ -1,5 +1,5 @@
 //! Defines the steps of a shard split as they appear in the parent group's log, and the system
-//! record that tracks the split's progress (`docs/decisions/0074`).
+//! record that tracks the split's progress (`docs/design/shards.md`).
 //!
 //! ```text
 //!   the parent    Begin ─► Join ... ─┬─► Split ─┬─► End

@@ -1,5 +1,5 @@
 //! Records the old clusters that this cluster has replaced through a take-over
-//! (`docs/decisions/0068`).
+//! (`docs/design/membership.md`).
 //!
 //! `quorate recover --take-over` writes the record, and log entries never change it. The record
 //! contains the ID of the cluster for which it is valid. If a plain recovery or a restore copies

@@ -1,4 +1,4 @@
-//! Limits the work in one event loop iteration, measured in records (`docs/decisions/0031`).
+//! Limits the work in one event loop iteration, measured in records (`docs/design/event-loop.md`).
 //!
 //! Each entry, trial execution and read has its own budget, but many of them could still add up to
 //! a long pause. So the iteration also has a budget, and starts no further work once that budget is

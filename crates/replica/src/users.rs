@@ -1,6 +1,6 @@
 //! Keeps ACL changes consistent: it tags commands with the ACL version that they were checked
 //! against, notifies front-ends of changes, and delays the reply to a change until all members have
-//! it (`docs/decisions/0025`).
+//! it (`docs/design/security.md`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

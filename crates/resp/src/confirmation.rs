@@ -1,4 +1,4 @@
-//! Rechecks a login after a read barrier (`docs/decisions/0025`).
+//! Rechecks a login after a read barrier (`docs/design/security.md`).
 //!
 //! A lagging node may accept a password that has been removed. The node replies to a login
 //! immediately, then catches up with the leader and verifies the login again. Commands that require

@@ -1,4 +1,4 @@
-//! Makes clients fail over to a node that can serve them (`docs/decisions/0033`).
+//! Makes clients fail over to a node that can serve them (`docs/design/clients.md`).
 //!
 //! Sentinel and Cluster clients look for another node when a connection breaks, but not after an
 //! error reply. A node that is partitioned from the majority therefore sends its outstanding

@@ -1,5 +1,5 @@
 //! Serves the busy connections of a sharded node on several *front threads*
-//! (`docs/decisions/0083`).
+//! (`docs/design/shards.md`).
 //!
 //! Each front thread has its own [`Server`], which executes only data commands. A connection starts
 //! on the main thread, and [`placement`] decides when the connection moves. The connection's task

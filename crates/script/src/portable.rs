@@ -3,6 +3,9 @@
 //!
 //! Imports and exports need this check, because a server rejects an entire RDB file if it cannot
 //! load one of the file's libraries.
+//!
+//! A library cannot be rewritten for another server: `redis` is a different table at the top level
+//! than in a call, so no prepended line can make `server` an alias of both.
 
 use std::cell::Cell;
 

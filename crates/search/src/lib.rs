@@ -1,4 +1,4 @@
-//! Parses FT.CREATE and FT.SEARCH, and evaluates queries exactly (`docs/decisions/0089`).
+//! Parses FT.CREATE and FT.SEARCH, and evaluates queries exactly (`docs/design/documents.md`).
 //!
 //! The crate stores nothing and reads no clock. To answer a search, the caller:
 //!

@@ -1,5 +1,5 @@
 //! Counts the work of evaluation, so that the caller can stop a long search
-//! (`docs/decisions/0031`).
+//! (`docs/design/event-loop.md`).
 
 use crate::Error;
 

@@ -1,5 +1,5 @@
 //! Sharding: runs a node's members of the shards, and routes commands to the shards
-//! (`docs/decisions/0070`).
+//! (`docs/design/shards.md`).
 //!
 //! Each shard is an independent Raft group. Another Raft group, the root group, stores the shard
 //! layout and cluster-wide data such as users. A [`Member`] runs one member of a shard on a

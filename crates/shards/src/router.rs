@@ -1,5 +1,5 @@
 //! The router forwards each client command to the Raft group that owns the command's data, and
-//! returns the responses in request order (`docs/decisions/0071`).
+//! returns the responses in request order (`docs/design/shards.md`).
 //!
 //! The router implements [`Api`], so the protocol front-ends use it like an unsharded node. The
 //! front-ends, the router and the node's member of the root group share one thread. Each shard

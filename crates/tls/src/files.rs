@@ -124,7 +124,7 @@ const APPLICATION_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
 
 /// The encryption algorithms. Every build of Quorate has to compile their C code, and that of
 /// `ring` compiles by far the fastest.
-#[expect(deprecated, reason = "it has no post-quantum key exchange: docs/decisions/0024")]
+#[expect(deprecated, reason = "it has no post-quantum key exchange: docs/design/security.md")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -2,6 +2,9 @@
 //! member proves that it knows the cluster secret, and the proof covers the TLS channel binding.
 //! Any key is therefore accepted, and certificates are optional. An operator can additionally
 //! require certificates signed by a certificate authority (CA).
+//!
+//! Without configured certificates, members present raw public keys. Self-signed certificates from
+//! `rcgen` would add seven crates, although only the key matters.
 
 use std::io;
 use std::path::PathBuf;

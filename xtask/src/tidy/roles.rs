@@ -25,7 +25,7 @@ const ALLOWED: &[&str] = &[
     "tests/processes/schedule/role.rs",
     // Text that no test executes.
     "CHANGELOG.md",
-    "docs/decisions/",
+    "docs/design/",
     "docs/internals/",
     "docs/reference/",
     "tests/release/recordings.jsonl",
@@ -40,7 +40,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         for (index, line) in text.lines().enumerate() {
             if WORDS.iter().any(|word| line.contains(word)) {
                 let message = "this could make a test contact a real metadata service; use the \
-                               mocks in crates/backup, or link to docs/reference/aws-roles.md";
+                               mocks in crates/backup, or link to docs/reference/settings.md";
                 findings.push(Finding::new(path, index + 1, message));
             }
         }

@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn directories_exist_when_a_file_is_in_them() {
-        let tree = Tree::of(&[("docs/decisions/0001-x.md", ""), ("docs-old", "")]);
-        assert!(tree.has("docs/decisions/0001-x.md"));
+        let tree = Tree::of(&[("docs/design/x.md", ""), ("docs-old", "")]);
+        assert!(tree.has("docs/design/x.md"));
         assert!(tree.has("docs/decisions") && tree.has("docs/") && tree.has(""));
         assert!(!tree.has("docs/dec"));
     }

@@ -1,5 +1,5 @@
 //! Implements etcd's roles. A role is a named set of permissions on ranges of versioned keys, and
-//! can be granted to users (`docs/decisions/0059`).
+//! can be granted to users (`docs/design/etcd.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

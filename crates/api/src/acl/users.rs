@@ -13,7 +13,7 @@ use super::{DEFAULT_USER, ROOT, Roles, User};
 
 /// Identifies the user permissions against which a command was checked. The version is logged with
 /// the command, so that the command has no effect if the permissions are revoked before it is
-/// applied (`docs/decisions/0025`).
+/// applied (`docs/design/security.md`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclVersion(pub u64);
 
@@ -88,7 +88,7 @@ impl Users {
     ///
     /// While `default` is a guest, a holder of the role `root` also gets the rules of `default`.
     /// That user could obtain the same permissions by disabling authentication, which would expose
-    /// the cluster to all clients (`docs/decisions/0086`).
+    /// the cluster to all clients (`docs/design/etcd.md`).
     pub fn as_operator<'a>(&self, known: &'a Known) -> Cow<'a, Known> {
         let mut operator = Cow::Borrowed(known);
         if known.user.is_root()

@@ -1,4 +1,4 @@
-//! Checks a user's permissions for commands on versioned keys (`docs/decisions/0045`).
+//! Checks a user's permissions for commands on versioned keys (`docs/design/etcd.md`).
 
 use std::cell::OnceCell;
 

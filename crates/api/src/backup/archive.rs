@@ -1,5 +1,5 @@
 //! Defines the status of the log archive, which enables point-in-time recovery, and the messages
-//! between a node and the thread that stores archive files (`docs/decisions/0065`).
+//! between a node and the thread that stores archive files (`docs/design/backups.md`).
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};

@@ -1,4 +1,4 @@
-//! Classifies commands by what determines their execution cost (`docs/decisions/0031`).
+//! Classifies commands by what determines their execution cost (`docs/design/event-loop.md`).
 
 /// The factor that determines a command's execution cost. Only commands with [`Cost::ByArguments`]
 /// are assumed to be short. All other commands run with a work budget.

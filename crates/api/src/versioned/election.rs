@@ -1,4 +1,4 @@
-//! Implements leader elections for applications with etcd's algorithm (`docs/decisions/0048`).
+//! Implements leader elections for applications with etcd's algorithm (`docs/design/etcd.md`).
 //!
 //! An election is a lock whose key has a value: [`lock::acquire`] campaigns, [`lock::release`]
 //! resigns, and [`lock::holder`] reads the leader.

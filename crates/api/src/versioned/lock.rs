@@ -1,4 +1,4 @@
-//! Implements distributed locks with etcd's algorithm (`docs/decisions/0048`).
+//! Implements distributed locks with etcd's algorithm (`docs/design/etcd.md`).
 //!
 //! Each contender writes the key `name/lease` and attaches it to its lease. The contender whose key
 //! has the lowest create revision holds the lock, and every other contender waits until the

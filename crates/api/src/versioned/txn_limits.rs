@@ -1,4 +1,4 @@
-//! Limits the length of transactions on versioned keys (`docs/decisions/0086`).
+//! Limits the length of transactions on versioned keys (`docs/design/etcd.md`).
 //!
 //! The node that receives a transaction enforces its own setting. Applying an entry depends only
 //! on the cluster format, so members with different settings reach the same state.

@@ -1,4 +1,4 @@
-//! Defines the interface for watching versioned keys (`docs/decisions/0046`).
+//! Defines the interface for watching versioned keys (`docs/design/etcd.md`).
 //!
 //! A watcher consists of a key range and the next revision to deliver. Events are not queued but
 //! looked up when the stream is polled, so a consumer that stops polling builds up no backlog in

@@ -3,6 +3,9 @@
 //!
 //! The node accepts control messages only on standard input, so only its parent process can inject
 //! faults. The node shuts down when standard input is closed.
+//!
+//! A proxy between the nodes would not work without other advertised addresses, because members and
+//! clients share a port.
 
 mod clock;
 mod net;

@@ -1,4 +1,4 @@
-//! Tunes jemalloc, the binary's allocator (`docs/decisions/0056`). Because jemalloc reads its
+//! Tunes jemalloc, the binary's allocator (`docs/design/memory.md`). Because jemalloc reads its
 //! options only at startup, the process sets them in the environment and re-executes itself.
 //!
 //! A key-value store accesses memory randomly. With 4 KiB pages, nearly every lookup causes a TLB

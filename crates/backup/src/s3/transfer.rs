@@ -1,4 +1,8 @@
 //! Uploads and downloads S3 objects in parts, keeping only one part in memory at a time.
+//!
+//! Uploads use no temporary file, because a pod often lacks the disk space. The part size is
+//! constant, because some servers require equal parts. Completing an upload is not idempotent, so
+//! after a failed attempt, an object of the expected size counts as success.
 
 use std::io::{self, Read, Write};
 

@@ -1,8 +1,15 @@
-//! Decides when a follower may write its log directly on the event loop (`docs/decisions/0061`).
+//! Decides when a follower may write its log directly on the event loop
+//! (`docs/design/replication.md`).
 //!
 //! A direct write saves two thread wake-ups per entry. However, the follower can't respond to
 //! anything while it waits for the disk, so it writes directly only when nothing but a commit is
 //! waiting for it.
+//!
+//! Each condition prevents one problem. Local clients would wait for other clients' writes. If the
+//! other voters are no majority, one slow sync would depose the leader. Read rounds would wait for
+//! this disk. A large write or a slow disk would keep the follower unresponsive for too long. Where
+//! no follower receives bundles, as between regions, all followers may write directly, so the
+//! leader steps down if their disks hang together.
 
 use raft::StateRole;
 

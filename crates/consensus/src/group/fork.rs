@@ -1,5 +1,5 @@
 //! Implements the fork in a shard split: at a given log entry, learners leave the parent group and
-//! continue as a new child group (`docs/decisions/0074`).
+//! continue as a new child group (`docs/design/shards.md`).
 //!
 //! ```text
 //!   the parent   | ... | SPLIT | ...

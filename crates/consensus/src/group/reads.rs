@@ -97,7 +97,7 @@ impl Group {
 
     /// True if the commit index is the read index for a request in which `asker` has vouched for
     /// `term`, without a round. The request was sent after its reads began. So if the asker and
-    /// this node are a quorum, no later term had a leader then (`docs/decisions/0049`).
+    /// this node are a quorum, no later term had a leader then (`docs/design/replication.md`).
     pub fn is_confirmed_by(&self, asker: NodeId, term: Term) -> bool {
         let configuration = self.raw.store().configuration();
         let is_quorum = configuration.has_quorum(|node| node == self.node || node == asker)

@@ -1,5 +1,5 @@
 //! Implements a bidirectional connection for messages of any size. A node uses it to reach a shard
-//! of which it has no replica (`docs/decisions/0076`). Each message is split into frames of the
+//! of which it has no replica (`docs/design/shards.md`). Each message is split into frames of the
 //! form `more u8 | part`.
 
 use std::collections::VecDeque;

@@ -1,5 +1,7 @@
 //! Buffers outgoing frames. Small frames are coalesced in one buffer. A large frame shares its
 //! entry's bytes with the log and the other links, and its checksum is computed incrementally.
+//!
+//! A large entry remains one frame, because older members could not reassemble several frames.
 
 use std::collections::VecDeque;
 

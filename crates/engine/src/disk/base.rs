@@ -3,9 +3,22 @@
 //!
 //! The tree's memtable stays empty and the tree has no journal, because unflushed records are in
 //! the in-memory overlay and in the Raft log. A flush writes and syncs new sorted tables, and then
-//! one small file that lists them (see `decisions/0010`), so the flush and its applied index take
-//! effect atomically. While a new state is being loaded, writing the index may be deferred until
-//! the state is sealed.
+//! one small file that lists them (see `docs/design/storage.md`), so the flush and its applied
+//! index take effect atomically. While a new state is being loaded, writing the index may be
+//! deferred until the state is sealed.
+//!
+//! The part of each table's index that stays in memory grows with the length of the keys. If keys
+//! of 1 KB make up most of the data, it uses about a sixteenth of the data size. Keys of 4 KB or
+//! more stay in memory entirely.
+//!
+//! An empty state is always a new directory, because `clear()` can break the tree or bring data
+//! back (lsm-tree#286, fjall#287, fjall#241). Before version 3.1.10, a compaction could also bring
+//! old values back. The tree neither verifies its manifest's checksum nor syncs the directory of
+//! separated values, so the engine does both.
+//!
+//! Merging more runs at once would write slightly less, but make startup much slower. In a model,
+//! levels that grow by a factor of 4 instead of 10 wrote 17 % less up to 10 GB, but used more space
+//! for replaced records.
 
 pub(super) mod guard;
 

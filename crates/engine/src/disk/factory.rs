@@ -30,8 +30,7 @@ impl Default for DiskOptions {
     }
 }
 
-/// Larger overlays save few writes, and a start has more of the log to replay (see
-/// `decisions/0010`).
+/// Larger overlays save few writes, and a start has more of the log to replay.
 const FLUSH_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Smaller overlays cost more in rewritten tables than they save in memory.
 const FLUSH_BYTES_MIN: u64 = 8 * 1024 * 1024;

@@ -1,8 +1,8 @@
 //! Isolates the engine's dependencies on undocumented parts of `lsm-tree`: hidden modules, hidden
 //! methods and file layouts.
 //!
-//! These may change with any release, so the version is pinned (`docs/decisions/0043`). Before an
-//! upgrade, check the new version's changes against this module. A test keeps such uses out of
+//! These may change with any release, so the version is pinned (`docs/design/storage.md`). Before
+//! an upgrade, check the new version's changes against this module. A test keeps such uses out of
 //! other modules.
 
 mod filter;

@@ -8,6 +8,9 @@
 //! Neighbours in key order begin with the same bytes: space, database, object id, often most of
 //! the user's key. These are stored once (prefix truncation: Graefe, "Modern B-Tree Techniques",
 //! section 3.5). There are no gaps, so a leaf that is half full takes half the memory.
+//!
+//! The slot index repeats each key. Storing only hashes there would save that space, but SCAN could
+//! then find a key only if the records were ordered by hash, which rules out prefix scans.
 
 use std::cmp::Ordering;
 use std::ops::Range;

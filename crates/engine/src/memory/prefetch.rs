@@ -2,6 +2,9 @@
 //!
 //! A processor can track a few dozen misses, and may drop prefetches beyond that. So long runs
 //! of lines wait in a [`Queue`], and are asked for one by one while the tree does other work.
+//!
+//! Prefetching only every other line of a value makes lookups slower. Other distances between a
+//! prefetch and its use gain at most about 3 %.
 
 use std::cell::Cell;
 

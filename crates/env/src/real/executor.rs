@@ -1,4 +1,7 @@
 //! Runs futures for a program without an executor of its own.
+//!
+//! Tasks run on a `LocalRuntime`. Under a `LocalSet`, each socket that wakes a task would also
+//! write to the runtime's eventfd, and cause another poll.
 
 use std::future::Future;
 use std::io;

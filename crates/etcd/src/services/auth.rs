@@ -1,5 +1,8 @@
 //! Implements etcd's Auth service: issues tokens, and provides the code shared by user and role
-//! changes (`docs/decisions/0059`).
+//! changes (`docs/design/etcd.md`).
+//!
+//! Passwords do not use etcd's bcrypt. etcd does not export its hashes, so an import could not
+//! reuse them, and each login would block the event loop for tens of milliseconds.
 
 pub(super) mod roles;
 pub(super) mod users;

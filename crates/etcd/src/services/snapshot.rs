@@ -1,5 +1,5 @@
 //! Implements the Maintenance method `Snapshot`, which streams a Quorate backup followed by the
-//! padding and SHA-256 checksum that etcd clients require (`docs/decisions/0060`).
+//! padding and SHA-256 checksum that etcd clients require (`docs/design/etcd.md`).
 
 use std::future::poll_fn;
 

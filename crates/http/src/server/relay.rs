@@ -1,4 +1,5 @@
-//! Forwards `/v1/nodes/<member>/...` requests to the named member (`docs/decisions/0064`).
+//! Forwards `/v1/nodes/<member>/...` requests to the named member
+//! (`docs/design/administration.md`).
 //!
 //! Each request uses a new connection to the member's peer port. This node first sends information
 //! about the client, and then the request with the client's credentials. The target member

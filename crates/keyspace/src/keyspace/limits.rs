@@ -1,5 +1,5 @@
 //! Lets the caller limit the work and memory of commands, and reports how much of each the commands
-//! have used (`docs/decisions/0031`).
+//! have used (`docs/design/event-loop.md`).
 
 use quorate_engine::{Deferral, EngineError};
 

@@ -1,5 +1,5 @@
 //! Defines the additional data that the databases record stores during a shard split
-//! (`docs/decisions/0074`).
+//! (`docs/design/shards.md`).
 //!
 //! This data identifies the foreign keys, which are still stored here but belong to another Raft
 //! group, and holds the key counts of the split's two sides.

@@ -1,4 +1,4 @@
-//! Defines the records of a search index (`docs/decisions/0090`).
+//! Defines the records of a search index (`docs/design/documents.md`).
 //!
 //! Two system records hold the arguments of FT.CREATE and the index's [`State`]. All other records
 //! are stored like the elements of a collection, so housekeeping clears a dropped index:

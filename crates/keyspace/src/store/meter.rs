@@ -1,5 +1,5 @@
 //! Measures the work of commands as the number of records accessed, and aborts a command that
-//! exceeds a limit (`docs/decisions/0031`).
+//! exceeds a limit (`docs/design/event-loop.md`).
 //!
 //! An aborted command receives [`EngineError::Deferred`] from the engine. The command may already
 //! have written part of its result, so limits are set only where writes can be rolled back: after a

@@ -1,5 +1,5 @@
 //! Implements the commands that store the cluster's eviction settings and delete the keys that the
-//! leader has selected for eviction (`docs/decisions/0038`).
+//! leader has selected for eviction (`docs/design/memory.md`).
 //!
 //! Only the settings and the deletions are replicated. Tracking key usage and selecting keys are
 //! local to a node, and the result of applying an entry never depends on them.

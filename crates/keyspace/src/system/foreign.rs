@@ -1,5 +1,5 @@
 //! Counts, hides and removes *foreign keys*, which a Raft group still stores after a split but no
-//! longer owns (`docs/decisions/0074`).
+//! longer owns (`docs/design/shards.md`).
 //!
 //! Immediately after a split, the parent and the child both store all records, and each owns a
 //! subset. The steps are:

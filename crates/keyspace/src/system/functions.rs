@@ -1,4 +1,4 @@
-//! Stores Lua function libraries as system records (`docs/decisions/0037`).
+//! Stores Lua function libraries as system records (`docs/design/scripts.md`).
 //!
 //! The leader runs a library before proposing it, and the log entry lists the functions that the
 //! library registered. Members can therefore store, list and remove functions without running Lua.

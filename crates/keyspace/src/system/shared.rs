@@ -1,5 +1,5 @@
 //! Copies users, function libraries, and the settings for eviction and keyspace events from the
-//! root group to the shards (`docs/decisions/0071`).
+//! root group to the shards (`docs/design/shards.md`).
 //!
 //! The shard lists the hashes of its records, the root group computes the difference from its own
 //! records, and the shard applies that difference:

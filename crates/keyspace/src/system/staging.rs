@@ -1,5 +1,5 @@
 //! Implements the STAGE commands, which write a large collection in pieces and attach it to its key
-//! only when it is complete (`docs/decisions/0028`).
+//! only when it is complete (`docs/design/event-loop.md`).
 //!
 //! ```text
 //!   STAGE.BEGIN     gives out an object id that no key names

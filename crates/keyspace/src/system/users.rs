@@ -1,4 +1,4 @@
-//! Stores users as system records (`docs/decisions/0025`).
+//! Stores users as system records (`docs/design/security.md`).
 //!
 //! The keyspace does not interpret a user's ACL rules. It stores their text, together with the
 //! revisions at which the user was created and changed.

@@ -1,4 +1,7 @@
 //! Dispatches the commands of the hash type, which stores fields and their values under one key.
+//!
+//! HLEN and HRANDFIELD exclude expired fields that housekeeping has not removed yet. Redis counts
+//! such fields in HLEN, but that would contradict HGET at the same revision.
 
 pub(crate) mod change;
 mod data_type;

@@ -1,4 +1,4 @@
-//! Implements the `JSON.*` commands on top of `quorate-json` (`docs/decisions/0088`).
+//! Implements the `JSON.*` commands on top of `quorate-json` (`docs/design/documents.md`).
 //!
 //! A document is the payload of its key's record, in binary form. Replies have their RESP2 shape,
 //! which [`quorate_api::Spec::resp3`] converts.

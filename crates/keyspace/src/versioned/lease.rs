@@ -1,7 +1,7 @@
 //! Implements etcd's leases and the replicated clock by which they expire.
 //!
 //! The lease clock advances only through VKV.TICK commands in the log. It does not use the
-//! timestamps of log entries, because they can advance too quickly (`docs/decisions/0046`).
+//! timestamps of log entries, because they can advance too quickly (`docs/design/etcd.md`).
 
 use std::ops::ControlFlow;
 

@@ -1,5 +1,5 @@
 //! Defines the backup of a sharded cluster: one file with a part for each Raft group
-//! (`docs/decisions/0072`).
+//! (`docs/design/backups.md`).
 //!
 //! ```text
 //! header of kind 3 | backup of the root group | backup of shard 1 | backup of shard 2 ...

@@ -1,4 +1,4 @@
-//! Raises and clears alarms, and logs each change (`docs/decisions/0052`).
+//! Raises and clears alarms, and logs each change (`docs/design/administration.md`).
 //!
 //! Each member checks only its own condition, and includes its active alarms in its health reports.
 //! Every node therefore knows the alarms of all reachable members, even if the cluster has no

@@ -1,8 +1,12 @@
-//! Reduces gossip between the learners of a sharded cluster (`docs/decisions/0076`).
+//! Reduces gossip between the learners of a sharded cluster (`docs/design/shards.md`).
 //!
 //! A learner multiplies the interval of its messages to each other learner by the number of other
 //! learners, so its idle traffic does not grow with the cluster. The leader still exchanges
 //! messages with all learners at the normal rate, and notifies them when a learner is unreachable.
+//!
+//! A partition between two learners that both reach the leader is therefore detected late, after
+//! about a minute with 32 nodes. Learners still need their direct links, because published messages
+//! would otherwise pass through a voter.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Encodes and decodes the tagged sections at the end of a health report. From cluster format 4,
-//! they contain the memory pressure on the sender's node (`docs/decisions/0073`) and the inputs for
-//! the checks before the first shard split. Tag 1 is sent in sharded clusters, and tags 2 to 4 and
-//! 10 in unsharded clusters.
+//! they contain the memory pressure on the sender's node (`docs/design/memory.md`) and the inputs
+//! for the checks before the first shard split. Tag 1 is sent in sharded clusters, and tags 2 to 4
+//! and 10 in unsharded clusters.
 //!
 //! ```text
 //! 1 | memory limit | bytes of the node's other replicas | quota with eviction | shard count

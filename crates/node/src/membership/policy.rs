@@ -1,5 +1,5 @@
 //! Chooses the next step that brings the cluster closer to its member policy. The choice is a pure
-//! function of the policy and the leader's observations (`docs/decisions/0067`).
+//! function of the policy and the leader's observations (`docs/design/membership.md`).
 //!
 //! No step reduces the number of voters, except in a root group whose shards are distributed across
 //! nodes. Every swap or leadership transfer that is not caused by a failure lowers the [`Cost`] of

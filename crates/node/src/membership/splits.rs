@@ -1,10 +1,13 @@
-//! Membership during a shard split (`docs/decisions/0074`). The future members of the new shard,
+//! Membership during a shard split (`docs/design/shards.md`). The future members of the new shard,
 //! called split learners, first join the parent group as learners, and later fork into their own
 //! Raft group. This module handles their handshakes, and their addition and removal by the parent's
 //! leader.
 //!
 //! A split learner has the new shard's cluster ID from the start, so its connections to other split
 //! learners survive the fork. Connections to or from the parent group use the parent's cluster ID.
+//!
+//! The parent lists split learners separately from its members. Otherwise, all code that lists
+//! members would have to exclude them.
 
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, Error};

@@ -1,4 +1,4 @@
-//! Buffers the recent keyspace events of a shard's member (`docs/decisions/0076`).
+//! Buffers the recent keyspace events of a shard's member (`docs/design/shards.md`).
 //!
 //! A node with subscribers reads the events from one member of each shard. All members of a shard
 //! assign the same position to an event, so the node can resume at another member without

@@ -1,5 +1,5 @@
 //! Adjusts a member's share of the process's resource limits as shard members start and stop
-//! (`docs/decisions/0073`). Also provides the checks and size estimates that precede a split.
+//! (`docs/design/memory.md`). Also provides the checks and size estimates that precede a split.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Opens and accepts the connections through which a node accesses a shard on another node
-//! (`docs/decisions/0076`). The root group's member performs the handshakes.
+//! (`docs/design/shards.md`). The root group's member performs the handshakes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Distributes the status of all nodes and shards (`docs/decisions/0075`). Each node reports its
+//! Distributes the status of all nodes and shards (`docs/design/shards.md`). Each node reports its
 //! load and its shards to the root group's leader, which responds with a table for the whole
 //! cluster. The table is never persisted.
 

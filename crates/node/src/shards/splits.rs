@@ -1,5 +1,5 @@
 //! Proposes the steps of a split on the leader of the parent (the group being split), and reports
-//! the split's progress (`docs/decisions/0074`).
+//! the split's progress (`docs/design/shards.md`).
 //!
 //! The root group's layout specifies the desired outcome, but may be stale. Each step is therefore
 //! checked against the parent's own split record when the step is proposed.

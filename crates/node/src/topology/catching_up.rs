@@ -1,5 +1,5 @@
 //! Determines which members lag too far behind to be advertised to clients as read replicas
-//! (`docs/decisions/0055`).
+//! (`docs/design/clients.md`).
 //!
 //! A node sends each member a probe with the index of a committed entry, and the member responds
 //! once it has applied that entry. The response time is the member's lag. Counting entries would

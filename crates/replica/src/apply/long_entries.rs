@@ -5,7 +5,7 @@
 //!
 //! An entry counts as *long* if it has very many arguments, or if it exceeds its work budget on the
 //! event loop. In the second case, its partial changes are rolled back first
-//! (`docs/decisions/0031`).
+//! (`docs/design/event-loop.md`).
 //!
 //! If the engine can't provide a read-only copy, the event loop applies the entry.
 

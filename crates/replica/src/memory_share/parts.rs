@@ -1,10 +1,9 @@
 //! Computes each replica's share of its node's memory when eviction is enabled
-//! (`docs/decisions/0073`).
+//! (`docs/design/memory.md`).
 //!
 //! A replica may use all memory that the other replicas leave free. When the node is full, the
 //! largest shards evict keys until they reach a common size, and smaller shards keep their data.
-//! However, no shard gives up data that is clearly warmer than the node's coldest data
-//! (`docs/decisions/0081`).
+//! However, no shard gives up data that is clearly warmer than the node's coldest data.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

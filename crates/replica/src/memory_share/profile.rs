@@ -1,5 +1,9 @@
 //! Describes how cold each replica's evictable data is, and determines which data on a node is cold
-//! enough to be evicted (`docs/decisions/0081`).
+//! enough to be evicted (`docs/design/memory.md`).
+//!
+//! The comparison is approximate. About a tenth of a cache can stay occupied by colder keys of
+//! smaller shards. A replica that was just moved or split off has a new usage table, and looks
+//! warmer than it is.
 
 use quorate_keyspace::COLDNESS_CLASSES;
 

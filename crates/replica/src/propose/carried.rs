@@ -1,5 +1,5 @@
 //! Inserts the retry (*attempt*) of a blocked command directly after the push that unblocks it, in
-//! the same entry (`docs/decisions/0023`).
+//! the same entry (`docs/design/blocking-commands.md`).
 //!
 //! ```text
 //!   as handed in   | RPUSH q a |                    | LPOP q |

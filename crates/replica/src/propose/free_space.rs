@@ -1,5 +1,5 @@
 //! Computes how much data the next entry may add under the memory limit, and whether a trial
-//! execution is needed to find out if the entry fits (`docs/decisions/0032`).
+//! execution is needed to find out if the entry fits (`docs/design/memory.md`).
 //!
 //! ```text
 //!   0 ── data ──┬── proposed, not applied ──┬── free ──┤ limit ── reserve ──┤ ceiling

@@ -1,6 +1,6 @@
 //! Executes an entry speculatively on the leader before it is proposed. This *trial* is needed for
-//! entries that contain scripts (`docs/decisions/0019`) or may exceed the memory limit
-//! (`docs/decisions/0032`).
+//! entries that contain scripts (`docs/design/scripts.md`) or may exceed the memory limit
+//! (`docs/design/memory.md`).
 //!
 //! ```text
 //!   as handed in   | SET a 1 | EVAL ... | INCR b |

@@ -1,4 +1,4 @@
-//! Lets reads bypass committed entries that can't be applied soon (`docs/decisions/0015`).
+//! Lets reads bypass committed entries that can't be applied soon (`docs/design/event-loop.md`).
 //!
 //! A read must see the state at its read index. If no unapplied entry up to that index changes the
 //! read's keys, the applied state gives the same result. A worker thread collects the keys of those

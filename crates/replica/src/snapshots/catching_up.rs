@@ -1,10 +1,15 @@
 //! Retains the leader's log entries for lagging members, and reports why a member can't catch up
-//! (`docs/decisions/0051`).
+//! (`docs/design/replication.md`).
 //!
 //! ```text
 //!   log   | ... cut | kept for a member ............ | needed for a restart ...... |
 //!                   ^ its snapshot, then its last entry   ^ the durable state
 //! ```
+//!
+//! Retention is limited to a part of the log's disk space and of the memory limit, because no write
+//! may wait or fail for a lagging member. Within those limits, the leader does not give up on a
+//! member that is slower than the writes: once a bulk load ends, the retained log is all that the
+//! member needs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,11 +1,15 @@
 //! Delays and bundles the appends to followers that commits do not depend on
-//! (`docs/decisions/0061`).
+//! (`docs/design/replication.md`).
 //!
 //! Each append costs a follower a sync and several wake-ups, and several that arrive together cost
 //! hardly more than one. So a spare follower, which commits do not wait for, gets its appends with
 //! the next heartbeat. Raft allows any delay. If a prompt follower, which commits do wait for,
 //! stalls, the bundle is sent after [`OVERDUE`] so that the waiting entries commit. The bundle's
 //! receiver is the prompt follower from then on.
+//!
+//! If the leader fails while a bundle is pending, only the prompt follower can win the election.
+//! The leader is still woken twice per write, by its disk and by the follower. Avoiding one wake-up
+//! needs a timer for each write, which costs more CPU time than it saves.
 
 use std::collections::BTreeMap;
 use std::task::Context;

@@ -1,5 +1,5 @@
 //! Evicts keys when the data exceeds the memory limit. The leader selects keys on a worker thread,
-//! and proposes an entry that deletes them (`docs/decisions/0038`).
+//! and proposes an entry that deletes them (`docs/design/memory.md`).
 //!
 //! ```text
 //!   0 ── data ──┤ limit ── half of the reserve ──┤ writes that grow the data wait

@@ -13,8 +13,13 @@
 //! A read is placed only in a batch that has not been sent yet. The read is then invoked before the
 //! proposal and answered after the commit, as linearizability requires. A batch that was sent may
 //! already be committed, and so may later writes that have been acknowledged
-//! (`docs/decisions/0004`). A batch that the leader returned was certainly not applied, so
+//! (`docs/design/replication.md`). A batch that the leader returned was certainly not applied, so
 //! resending it is as safe for its reads as for its writes.
+//!
+//! A placed read has no revision, and does not affect the digest. It evaluates expiry at the
+//! entry's timestamp. Scripts and reads with very many arguments are never placed. Neither are
+//! reads with large replies between commands such as APPEND, because each reply would retain
+//! another version of a large value.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;

@@ -1,5 +1,5 @@
 //! Implements *staging*, which executes a command that stores a large collection as many short
-//! writes (`docs/decisions/0028`).
+//! writes (`docs/design/event-loop.md`).
 //!
 //! ```text
 //!   STAGE.BEGIN ─► plan, on a lane ─► STAGE.PUT, one at a time ─► STAGE.PUBLISH ─► the reply
@@ -9,6 +9,12 @@
 //! The client's node submits the steps through an internal session, so they reach the current
 //! leader like any client's commands. A node stages one command at a time, because a plan needs
 //! much memory.
+//!
+//! Some commands always become one long entry. The consumer groups of a stream change without
+//! changing the key's revision, so a copy of such a stream cannot be validated. A plan must fit
+//! into memory, and all sources are checked before each piece, which limits the size of the result
+//! and the number of arguments. Waiting for pending writes to the sources would slow down the same
+//! commands on small keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

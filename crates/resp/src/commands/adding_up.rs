@@ -1,8 +1,13 @@
 //! Detects cluster clients that send PUBSUB to every node and sum the replies
-//! (`docs/decisions/0055`).
+//! (`docs/design/clients.md`).
 //!
 //! Every node knows the cluster-wide subscriber counts, so only the master reports them to such a
 //! client. Otherwise the client would count each subscriber several times.
+//!
+//! Detection has limits. Glide's standalone client also sums the replies if it has several
+//! addresses, but cannot be recognized. On a host that runs Glide's cluster client, the standalone
+//! client is mistaken for that client. CLUSTER SLOTS is no evidence either: node-redis keeps a
+//! former leader as its master, and would receive 0 there.
 
 use crate::commands::role::host_and_port;
 use crate::session::Session;

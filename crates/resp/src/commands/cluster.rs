@@ -1,4 +1,4 @@
-//! Implements the CLUSTER command for nodes with `--cluster-mode` (`docs/decisions/0033`).
+//! Implements the CLUSTER command for nodes with `--cluster-mode` (`docs/design/clients.md`).
 //!
 //! CLUSTER replies encode ports as integers, whereas SENTINEL replies use strings.
 
@@ -23,7 +23,7 @@ const DISABLED: &str =
 
 impl Server {
     /// Returns true if Cluster clients see the leaders of the shards as masters
-    /// (`docs/decisions/0082`).
+    /// (`docs/design/clients.md`).
     fn routes_directly(&self, status: &Status) -> bool {
         self.is_cluster_mode && !status.shards.is_empty() && status.has_direct_routing
     }

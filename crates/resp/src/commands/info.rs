@@ -103,7 +103,7 @@ impl Lines {
 impl Session {
     pub(crate) fn info(&self, args: Args<'_>) -> Reply {
         // Ray sends exactly these bytes, and follows sentinels until a server replies with nothing.
-        // Monitoring scripts that ask for `sentinel` still get the section (decision 0087).
+        // Monitoring scripts that ask for `sentinel` still get the section.
         if args.len() == 2 && args.at(1) == b"SENTINEL" {
             return text(String::new());
         }

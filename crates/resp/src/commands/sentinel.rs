@@ -1,5 +1,5 @@
 //! Implements SENTINEL. Every node acts as a sentinel for its own Raft group, and reports the
-//! leader as the master (`docs/decisions/0033`).
+//! leader as the master (`docs/design/clients.md`).
 //!
 //! All values are bulk strings, including numbers. Each entry is a map, which RESP2 encodes as a
 //! flat array.

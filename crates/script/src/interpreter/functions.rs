@@ -1,4 +1,4 @@
-//! Loads function libraries and calls their functions (`docs/decisions/0037`). The diagram shows
+//! Loads function libraries and calls their functions (`docs/design/scripts.md`). The diagram shows
 //! the stages of a call and where the result of each stage is cached.
 //!
 //! ```text

@@ -1,5 +1,5 @@
 //! Tracks the time up to which the log archives of all Raft groups are complete, for point-in-time
-//! recovery (`docs/decisions/0072`).
+//! recovery (`docs/design/backups.md`).
 //!
 //! An idle group uploads no files, so its archive looks the same as an archive whose uploads have
 //! failed. The backup location therefore stores a *watermark* for each group (an "end" in the file

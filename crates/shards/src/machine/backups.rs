@@ -1,4 +1,5 @@
-//! Creates a backup or an export of all Raft groups. Any node can do this (`docs/decisions/0072`).
+//! Creates a backup or an export of all Raft groups. Any node can do this
+//! (`docs/design/backups.md`).
 //!
 //! The node first freezes the root group (takes a point-in-time view of its data), and then each
 //! shard in the frozen shard map, locally or on another node. A shard rejects the request unless it

@@ -1,5 +1,5 @@
 //! Opens connections to shard members on other nodes, and accepts connections to local shard
-//! members (`docs/decisions/0076`). The two nodes' root group members perform the handshake. The
+//! members (`docs/design/shards.md`). The two nodes' root group members perform the handshake. The
 //! first message then either opens a *link*, which forwards client commands, or contains a
 //! [`ShardRequest`]. The shard member accepts or refuses the connection.
 

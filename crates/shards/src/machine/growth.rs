@@ -1,5 +1,5 @@
 //! Handles the operator's requests to add shards, and plans the resulting splits
-//! (`docs/decisions/0074`).
+//! (`docs/design/shards.md`).
 //!
 //! A request only updates the replicated layout. The root group's leader then plans one split at a
 //! time from the layout, so the operation survives node failures. Before the first split, the root

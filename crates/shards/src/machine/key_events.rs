@@ -1,6 +1,6 @@
 //! Streams keyspace notifications from all shards to this node while it has subscribers for them.
 //! The node reads each shard's events from one member: the local member if possible, and otherwise
-//! a member on another node (`docs/decisions/0076`).
+//! a member on another node (`docs/design/shards.md`).
 
 use std::time::Duration;
 

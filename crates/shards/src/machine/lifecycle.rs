@@ -1,4 +1,4 @@
-//! The lifecycle of this node's member of a shard (`docs/decisions/0078`).
+//! The lifecycle of this node's member of a shard (`docs/design/shards.md`).
 //!
 //! A member's [`State`] is derived from its directory and its thread. The desired state,
 //! [`Demand`], is derived from the root group's layout. [`next_action`] compares the two. No

@@ -1,4 +1,4 @@
-//! Plans, starts and completes moves of shard replicas between nodes (`docs/decisions/0075`).
+//! Plans, starts and completes moves of shard replicas between nodes (`docs/design/shards.md`).
 //!
 //! The root group's leader starts a move by changing the placement (the desired voters of each
 //! shard), a few moves at a time. Each shard then adjusts its own membership. Only rebalancing

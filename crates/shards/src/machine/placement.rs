@@ -1,5 +1,5 @@
 //! The placement planner, which decides which nodes vote in each shard. It consists of pure
-//! functions of shard sizes, zones and node limits (`docs/decisions/0075`).
+//! functions of shard sizes, zones and node limits (`docs/design/shards.md`).
 //!
 //! Each planning step achieves one of four goals, in order of priority: it removes a voter from an
 //! ineligible node, brings a shard closer to the configured voter count, improves a shard's

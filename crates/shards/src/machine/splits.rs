@@ -1,5 +1,5 @@
 //! Drives the split that is planned in the root group's layout to completion
-//! (`docs/decisions/0074`).
+//! (`docs/design/shards.md`).
 //!
 //! Every node periodically compares the layout with its local members, and performs the next step.
 //! The loop keeps no state between iterations, so any node can crash at any step. Clients never

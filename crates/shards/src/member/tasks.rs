@@ -1,6 +1,10 @@
 //! Provides a shard member with tasks and worker threads ([`Lane`]) whose log lines include the
 //! shard ID. A worker thread starts when it receives its first job, and all shards of a node share
-//! a few threads for each purpose (`docs/decisions/0073`).
+//! a few threads for each purpose (`docs/design/memory.md`).
+//!
+//! A general thread pool would reorder a shard's jobs, and each thread would need a Lua VM for
+//! every shard. With fixed assignments, a long job can delay another shard that uses the same
+//! thread.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

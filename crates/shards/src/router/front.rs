@@ -1,4 +1,4 @@
-//! The router of a front thread (`docs/decisions/0083`).
+//! The router of a front thread (`docs/design/shards.md`).
 //!
 //! Such a router has its own upstreams, and follows splits and moves like another node's router.
 //! The [`Machine`] stays on the main thread, which publishes a [`View`] of the machine and opens

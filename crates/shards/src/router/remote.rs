@@ -1,4 +1,4 @@
-//! Connects the router to a shard member on another node (`docs/decisions/0076`). Such a link
+//! Connects the router to a shard member on another node (`docs/design/shards.md`). Such a link
 //! consists of a network connection with an [`Exchange`] at each end, so the router and the relay
 //! work exactly as they do between two threads of one process.
 //!
@@ -7,6 +7,11 @@
 //!   router ── Exchange ── RouterEnd ══ batches ══► MemberEnd ── Exchange ── Relay
 //!                                   ◄══ events ═══
 //! ```
+//!
+//! An idle link suspends its keepalives, and sends a probe before the next batch, so no write is
+//! sent to a node that has failed in the meantime. Closing the link instead would lose its
+//! sessions, and could race with a write. Responses keep their order, so a very large response
+//! delays the link's other clients.
 
 pub(crate) mod event_codec;
 mod member_end;

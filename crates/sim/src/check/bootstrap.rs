@@ -1,4 +1,4 @@
-//! Checks that each shard is bootstrapped only once (`docs/decisions/0070`).
+//! Checks that each shard is bootstrapped only once (`docs/design/shards.md`).
 //!
 //! A second bootstrap would let a member vote with an empty log, or recreate the shard without its
 //! data. A member that starts without a node ID must therefore never receive an ID that was already

@@ -13,7 +13,7 @@
 //!
 //! Clients pipeline commands, so the operations of one connection overlap. They must still take
 //! effect in the order in which they were sent. Only reads with no write between them may be
-//! reordered (`docs/decisions/0004`).
+//! reordered (`docs/design/replication.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -1,5 +1,5 @@
 //! Checks that no Raft group holds a key outside the set that its own state records as owned
-//! (`docs/decisions/0071`).
+//! (`docs/design/shards.md`).
 //!
 //! A read that the wrong shard serves changes no state. However, the read misses the key, which the
 //! history checks detect. After a split, keys that belong to the other shard are hidden until their

@@ -1,5 +1,5 @@
-//! Checks that a node leaves the shards and the root group in a safe order (`docs/decisions/0070`,
-//! `0075`).
+//! Checks that a node leaves the shards and the root group in a safe order
+//! (`docs/design/shards.md`).
 //!
 //! | property | guarantee |
 //! | --- | --- |

@@ -1,4 +1,4 @@
-//! Checks that shard splits are safe and that they finish (`docs/decisions/0074`).
+//! Checks that shard splits are safe and that they finish (`docs/design/shards.md`).
 //!
 //! | property | guarantee |
 //! | --- | --- |

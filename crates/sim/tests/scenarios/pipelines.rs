@@ -123,8 +123,8 @@ fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
     }
 }
 
-/// The case that decision 0004 draws: when the entry was already sent, it may be committed, with
-/// others after it.
+/// The counterexample in `docs/design/replication.md`: when the entry was already sent, it may be
+/// committed, with others after it.
 #[test]
 fn a_read_that_comes_when_its_writes_have_left_sees_what_others_were_told_meanwhile() {
     let mut sim = sim(EngineKind::Memory);

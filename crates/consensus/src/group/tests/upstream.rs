@@ -1,4 +1,4 @@
-//! Tests for the defects in raft-rs 0.7.0 that have no released fix (`docs/decisions/0043`).
+//! Tests for the defects in raft-rs 0.7.0 that have no released fix (`docs/design/replication.md`).
 
 use std::task::{Context, Poll, Waker};
 

@@ -8,6 +8,8 @@
 //! - Scan only the key ranges of the cache list in the same way, if they have few of the keys.
 //! - Select the same fraction of the hash range in every slot. This requires one seek per slot, so
 //!   the cost does not depend on the number of keys.
+//!
+//! On a leader with the disk engine, the 16,384 seeks of the last method limit the eviction rate.
 
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;

@@ -1,5 +1,5 @@
 //! Estimates how cold the evictable keys are, on a scale that can be compared across shards
-//! (`docs/decisions/0081`).
+//! (`docs/design/memory.md`).
 
 use quorate_api::{EvictionOrder, EvictionPolicy};
 use quorate_engine::EngineError;

@@ -1,5 +1,5 @@
 //! Stores etcd's roles, and whether etcd authentication is enabled, as system records
-//! (`docs/decisions/0059`).
+//! (`docs/design/etcd.md`).
 //!
 //! ```text
 //! [01][24]       -> changed u64, narrowed u64, enabled u64

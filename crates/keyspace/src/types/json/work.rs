@@ -1,5 +1,5 @@
 //! Charges the work on documents to the keyspace's meter, so that a long command is interrupted and
-//! repeated on a worker thread (`docs/decisions/0031`).
+//! repeated on a worker thread (`docs/design/event-loop.md`).
 
 use quorate_api::Reply;
 use quorate_engine::{Deferral, EngineError};

@@ -1,5 +1,5 @@
-//! Tests a cache whose shards share each node's memory (`docs/decisions/0073`). While the cache is
-//! filled unevenly, emptied, split, moved and restarted, it may evict keys or reject writes only
+//! Tests a cache whose shards share each node's memory (`docs/design/memory.md`). While the cache
+//! is filled unevenly, emptied, split, moved and restarted, it may evict keys or reject writes only
 //! when a node is full.
 
 use std::collections::BTreeSet;
