@@ -1,4 +1,4 @@
-"""Runs each operating guide in private namespaces, and fails if a command is neither executed nor exempt."""
+"""Runs each procedure of the operating guides in private namespaces, and fails if a command is neither executed nor exempt."""
 
 import argparse
 import os
@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from .hosts import Cluster, Skipped
-from .pages import GUIDES, Page
-from .scenarios import EXEMPT, SCENARIOS
+from .pages import GUIDES, Page, sections
+from .scenarios import EXEMPT, SCENARIOS, Scenario
 
 SKIPPED = 77
 # When the first process of a PID namespace exits, the kernel kills all nodes in the namespace.
@@ -21,32 +21,42 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc
 
 def run_scenario(binary: Path, name: str, root: Path) -> int:
     assert os.getpid() == 1, "a scenario must run in private namespaces"
-    page = Page(name)
+    scenario = next(scenario for scenario in SCENARIOS if scenario.name == name)
+    page = Page(scenario.page, *scenario.headings)
     try:
-        SCENARIOS[name](Cluster(root, binary, page if name == "deploy" else Page("deploy")), page)
+        scenario.run(Cluster(root, binary), page)
     except Skipped as reason:
         print(reason)
         return SKIPPED
     for command in page.remaining():
-        print(f"tests/guides/scenarios.py does not execute this command of {name}.md: {command.text}")
+        print(f"tests/guides/scenarios.py does not execute this command of {page.name}.md: {command.text}")
     return 1 if page.remaining() else 0
 
 
-def check_page(binary: Path, name: str) -> int:
+def check_coverage(name: str) -> int:
+    """Fails if a section of the page contains commands, but has neither a scenario nor an exemption."""
     if name in EXEMPT:
         print(f"exempt  {name}: {EXEMPT[name]}")
         return 0
-    if name not in SCENARIOS:
-        if not Page(name).commands:
-            return 0
-        print(f"FAILED  {name}: the page contains commands; add a scenario or an exemption to tests/guides/scenarios.py")
-        return 1
+    covered = {heading for scenario in SCENARIOS if scenario.page == name for heading in scenario.headings}
+    code = 0
+    for heading in sections(name):
+        section = f"{name}#{heading}"
+        if section in EXEMPT:
+            print(f"exempt  {section}: {EXEMPT[section]}")
+        elif heading not in covered and Page(name, heading).commands:
+            print(f"FAILED  {section}: the section contains commands; add a scenario or an exemption to tests/guides/scenarios.py")
+            code = 1
+    return code
+
+
+def check_scenario(binary: Path, scenario: Scenario) -> int:
     started = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="quorate-guides-") as root:
-        result = subprocess.run([*UNSHARE, sys.executable, "-Bum", "guides", str(binary), name, "--inside", root],
+        result = subprocess.run([*UNSHARE, sys.executable, "-Bum", "guides", str(binary), scenario.name, "--inside", root],
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         verdict = {0: "ok", SKIPPED: "skipped"}.get(result.returncode, "FAILED")
-        report = [f"{verdict:7} {name} ({time.monotonic() - started:.0f} s)"]
+        report = [f"{verdict:7} {scenario.page}: {scenario.name} ({time.monotonic() - started:.0f} s)"]
         if verdict == "skipped":
             report += result.stdout.splitlines()[-1:]
         if verdict == "FAILED":
@@ -68,7 +78,8 @@ def main() -> int:
         return run_scenario(binary, arguments.pages[0], arguments.inside)
 
     existing = sorted(path.stem for path in GUIDES.glob("*.md"))
-    names = [Path(page).stem for page in arguments.pages] or list(dict.fromkeys([*SCENARIOS, *EXEMPT, *existing]))
+    expected = [scenario.page for scenario in SCENARIOS] + [section.partition("#")[0] for section in EXEMPT]
+    names = [Path(page).stem for page in arguments.pages] or sorted({*expected, *existing})
     if unknown := [name for name in names if name not in existing]:
         parser.error(f"no such page in docs/operate: {', '.join(unknown)}")
     if not binary.is_file():
@@ -79,8 +90,10 @@ def main() -> int:
     if subprocess.run([*UNSHARE, "true"]).returncode != 0:
         print("skipped: creating namespaces requires root")
         return SKIPPED
+    codes = {check_coverage(name) for name in names}
+    selected = [scenario for scenario in SCENARIOS if scenario.page in names]
     with ThreadPoolExecutor(2) as pool:
-        codes = set(pool.map(lambda name: check_page(binary, name), names))
+        codes.update(pool.map(lambda scenario: check_scenario(binary, scenario), selected))
     return 1 if codes - {0, SKIPPED} else max(codes)
 
 

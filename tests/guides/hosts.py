@@ -149,7 +149,7 @@ class Host:
 class Cluster:
     """The hosts of one scenario. The operator's shell is on n1."""
 
-    def __init__(self, root: Path, binary: Path, deploy: Page) -> None:
+    def __init__(self, root: Path, binary: Path) -> None:
         (root / "bin").mkdir()
         (root / "bin/quorate").touch()
         subprocess.run(["mount", "--no-mtab", "--bind", binary, root / "bin/quorate"], check=True)
@@ -159,13 +159,13 @@ class Cluster:
         subprocess.run(["mount", "--no-mtab", "-t", "overlay", "overlay", "-o", f"lowerdir={root}/etc:/etc", "/etc"], check=True)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
-        self.deploy = deploy
+        self.deploy = Page("deploy", "Create a cluster", "Connect to the cluster")
         self.hosts = {name: Host(name, root) for name in ADDRESSES}
         self.initial = self.select("n1 n2 n3")
         self.n1, self.n2, self.n3 = self.initial
         self.run = self.n1.run
         for pattern in ["> password", "> cluster-secret", "chmod"]:
-            self.run(deploy[pattern])
+            self.run(self.deploy[pattern])
         self.distribute("password")
         self.distribute("cluster-secret")
 
@@ -202,7 +202,7 @@ class Cluster:
             credentials.write_text("[default]\naws_access_key_id = test\naws_secret_access_key = secret\n")
             host.path(CONFIG).touch()
         self.create(self.deploy["--bootstrap-expect"].plus(f"--config {CONFIG}"))
-        self.configure(Page("backup").toml)
+        self.configure(Page("backup", "Schedule backups").toml)
         until("a backup exists", self.backups)
 
     def backups(self) -> set[Path]:

@@ -26,12 +26,23 @@ class Command:
         return Command(f"{self.text} {flags}", self.original)
 
 
+def sections(name: str) -> dict[str, str]:
+    """Returns the text under each second-level heading of a page. The introduction has an empty heading."""
+    parts = ["", *re.split(r"^## (.*)$", (GUIDES / f"{name}.md").read_text(), flags=re.MULTILINE)]
+    texts = dict(zip(parts[::2], parts[1::2], strict=True))
+    assert 2 * len(texts) == len(parts), f"{name}.md repeats a heading"
+    return texts
+
+
 class Page:
-    def __init__(self, name: str) -> None:
+    """The commands and the TOML settings in some sections of a page."""
+
+    def __init__(self, name: str, *headings: str) -> None:
         self.name = name
         self.commands: list[Command] = []
         self.toml = ""
-        for language, indented in CODE_BLOCK.findall((GUIDES / f"{name}.md").read_text()):
+        texts = sections(name)
+        for language, indented in CODE_BLOCK.findall("".join(texts[heading] for heading in headings)):
             block = re.sub(r" *\\\n *", " ", textwrap.dedent(indented))
             prompted = re.findall(r"^\$ (.*?)(?: +# .*)?$", block, re.MULTILINE)
             if prompted:

@@ -1,20 +1,27 @@
-"""Defines one scenario per guide. A scenario runs the guide's commands, performs the steps in its prose, and checks the effect."""
+"""Defines one scenario per procedure. A scenario runs the commands of its sections, performs the steps in their prose, and checks the effect."""
 
 import re
-import tomllib
 from collections.abc import Callable
 
 from .hosts import Cluster, Host, until
 from .pages import Command, Page
 
+# The pages, and the sections (PAGE#HEADING), whose commands no scenario runs.
 EXEMPT = {
-    "systemd": "requires systemd; packaging/deb/test covers the package",
-    "containers": "requires a container runtime; packaging/container/test covers the image",
+    "deploy#Run with systemd": "requires systemd; packaging/deb/test covers the package",
+    "deploy#Run in containers": "requires a container runtime; packaging/container/test covers the image",
     "kubernetes": "requires Kubernetes; packaging/helm/test covers the chart",
-    "secure": "tests/processes/security.rs runs the commands",
-    "tls": "tests/processes/security.rs runs the commands",
-    "practise": "tests/processes/operations.rs runs the commands",
 }
+
+
+class Scenario:
+    """A function that must execute every command under the given headings of a page."""
+
+    def __init__(self, run: Callable[[Cluster, Page], None], page: str, *headings: str) -> None:
+        self.name = run.__name__.replace("_", "-")
+        self.run = run
+        self.page = page
+        self.headings = headings
 
 
 def expect_greeting(host: Host) -> None:
@@ -33,7 +40,7 @@ def fill_memory(cluster: Cluster) -> str:
     return cluster.n1.redis("< fill")
 
 
-def deploy(cluster: Cluster, page: Page) -> None:
+def one_node(cluster: Cluster, page: Page) -> None:
     cluster.n1.start(page["serve$"])
     until("the single node accepts a write", lambda: cluster.run("quorate set greeting hello && echo written"))
     cluster.n1.stop()
@@ -42,20 +49,27 @@ def deploy(cluster: Cluster, page: Page) -> None:
         host.start(page["--join"])
         expect_greeting(host)
     until("both new nodes vote", lambda: cluster.run(page["member list"]).count("follower") == 2)
-    for host in cluster.initial:
-        host.crash()
 
+
+def deploy(cluster: Cluster, page: Page) -> None:
+    # Every scenario creates its cluster with these sections. Sharing their commands records which of them ran.
+    page.commands = cluster.deploy.commands
     cluster.create()
-    assert cluster.n2.run(page["status"]).count("follower") >= 2
+    assert cluster.run(page["status"]).count("follower") >= 2
     cluster.n1.stop()
     assert cluster.run(page["get greeting"]) == "hello"
 
 
 def members(cluster: Cluster, page: Page) -> None:
     cluster.create()
-    n4, n5 = cluster.select("n4 n5")
-    cluster.run(page["member list"])
-    n5.start(page["serve --id n5"])
+    n4, n5, n6 = cluster.select("n4 n5 n6")
+    n6.start(page["serve --id n6"])
+    cluster.expect_voters("n1 n2 n3 n6")
+    assert "n6" in cluster.run(page["member list"])
+    cluster.run("quorate member remove n6")
+    n6.expect_exit(3)
+
+    n5.start(page["serve --id n4"])
     n5.wait("livez")
     cluster.run(page["member add"])
     cluster.expect_voters("n1 n2 n3 n5")
@@ -102,7 +116,7 @@ def settings(cluster: Cluster, page: Page) -> None:
     cluster.run(page["config reset"])
     assert cluster.n3.redis("CONFIG GET maxmemory") == original
 
-    tls = Page("tls")
+    tls = Page("tls", "Enable TLS for clients")
     cluster.run(tls["-keyout ca.key"])
     cluster.distribute("ca.key")
     cluster.distribute("ca.pem")
@@ -126,7 +140,7 @@ def backup(cluster: Cluster, page: Page) -> None:
     assert re.search(r"^keys +1$", cluster.run(page["verify"]), re.MULTILINE)
     until("the backup is listed", lambda: ".qbk" in cluster.run(page["list"]))
     cluster.run(page["backup restore"])
-    read_restored_directory(cluster, Page("restore"))
+    read_restored_directory(cluster, Page("restore", "Test a backup"))
 
 
 def read_restored_directory(cluster: Cluster, page: Page) -> None:
@@ -140,7 +154,7 @@ def encrypt_backups(cluster: Cluster, page: Page) -> None:
         earlier = cluster.backups()
         cluster.run(keygen)
         cluster.distribute("/etc/quorate/backup-key")
-        cluster.configure(Page("backup").toml + page.toml)
+        cluster.configure(Page("backup", "Schedule backups").toml + page.toml)
         until("a new backup exists", lambda: cluster.backups() - earlier)
         # The copy contains only the newest key, so verification proves that the nodes use that key.
         cluster.run("grep ^AGE-SECRET-KEY /etc/quorate/backup-key | tail -n 1 > copy-of-the-key")
@@ -151,7 +165,7 @@ def encrypt_backups(cluster: Cluster, page: Page) -> None:
 
 def restore(cluster: Cluster, page: Page) -> None:
     cluster.create()
-    cluster.run(Page("backup")["create"])
+    cluster.run(Page("backup", "Create a backup")["create"])
     cluster.run("quorate set greeting overwritten")
     cluster.run(page["restore .* restored"])
     read_restored_directory(cluster, page)
@@ -169,7 +183,6 @@ def restore(cluster: Cluster, page: Page) -> None:
 
 def undo(cluster: Cluster, page: Page) -> None:
     cluster.create_with_backups()
-    assert tomllib.loads(page.toml).items() <= tomllib.loads(Page("backup").toml).items(), "the settings in undo.md differ from backup.md"
     cluster.run("quorate config set archive-every 1s")
     for request in ["MSET user:1 old user:2 old", "FLUSHALL", "SET user:2 new"]:
         assert cluster.n1.redis(request) == "OK"
@@ -276,9 +289,9 @@ def grow_by_slots(cluster: Cluster, page: Page) -> None:
     expect_greeting(cluster.n2)
 
 
-def shards(cluster: Cluster, page: Page) -> None:
-    cluster.create(page["serve"])
-    assert len(shard_rows(cluster.n2.run(page["shard list"]))) == 4
+def initial_shards(cluster: Cluster, _page: Page) -> None:
+    cluster.create(cluster.deploy["--bootstrap-expect"].plus("--shards 4"))
+    assert len(shard_rows(cluster.run("quorate shard list"))) == 4
     expect_greeting(cluster.n3)
 
 
@@ -347,24 +360,70 @@ def slow_commands(cluster: Cluster, page: Page) -> None:
     assert "greeting" in cluster.run(page["--largest"])
 
 
-def monitoring(cluster: Cluster, page: Page) -> None:
+def prometheus(cluster: Cluster, page: Page) -> None:
     cluster.create()
     for command in page.commands:
         cluster.run(command)
     cluster.run('curl -sf -u "monitoring:$(cat quorate-password)" 10.0.0.2:7400/metrics | grep -c ^quorate_')
 
 
-def troubleshooting(cluster: Cluster, page: Page) -> None:
+def check_cluster(cluster: Cluster, page: Page) -> None:
     cluster.create()
-    doctor = page["doctor"].replace("HOST:PORT", "10.0.0.1:7400").replace("DIR", "/var/lib/quorate")
+    assert "leader" in cluster.run(page["status"])
+    doctor = page["doctor"]
     until("the doctor finds no problem", lambda: cluster.run(doctor))
     cluster.n3.stop()
     until("the doctor reports n3", lambda: re.search(r"n3.*exit code 1$", cluster.run(doctor.plus("|| echo exit code $?")), re.DOTALL))
 
 
+def data_commands(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    outputs = {command: cluster.run(command) for command in page.commands}
+    assert outputs[page["keys"]] == "session:7"
+    assert 0 < int(outputs[page["TTL"]].split()[-1]) <= 3600
+    assert cluster.n2.redis("EXISTS session:7") == "0"
+    assert "put config/colour blue" in outputs[page["--history"]]
+
+
+def certificates(cluster: Cluster, page: Page) -> None:
+    for command in page.commands:
+        if command.text.startswith(("openssl", "printf", "tls=")):
+            cluster.run(command)
+    other_flags = "--bootstrap --password-file password"
+    cluster.n1.start(page[r"node1.key \.\.\."].replace("...", other_flags))
+    write = "quorate set app:greeting hello --tls-ca ca.pem --password-file password && echo written"
+    until("the node accepts a write over TLS", lambda: cluster.run(write))
+    cluster.n1.stop()
+    cluster.n1.start(page["--tls-client-user"].replace("...", other_flags))
+    until("the user is created", lambda: cluster.run(page["SETUSER"]) == "OK")
+    assert cluster.run(page["GET app"]) == "hello"
+    assert cluster.run(page["GET app"].replace("app:", "other:")).startswith("NOPERM")
+
+
 # The slowest scenarios start first.
-SCENARIOS: dict[str, Callable[[Cluster, Page], None]] = {
-    scenario.__name__.replace("_", "-"): scenario
-    for scenario in [lose_a_region, grow, members, change_engine, undo, encrypt_backups, replace_machines, deploy, settings, backup, restore,
-                     recover, grow_by_slots, shards, cache, out_of_memory, upgrade, users, slow_commands, monitoring, troubleshooting]
-}
+SCENARIOS = [
+    Scenario(lose_a_region, "recover", "Fail over to another region"),
+    Scenario(grow, "scale", "Give each application a shard", "Add nodes"),
+    Scenario(members, "members", "Add a node", "Change roles or remove a node", "Replace a failed node", "Replace a failed disk"),
+    Scenario(change_engine, "memory", "Use the disk engine"),
+    Scenario(undo, "restore", "Undo a mistake"),
+    Scenario(encrypt_backups, "backup", "Encrypt backups"),
+    Scenario(replace_machines, "members", "Replace nodes automatically"),
+    Scenario(one_node, "deploy", "Start with one node"),
+    Scenario(deploy, "deploy", "Create a cluster", "Connect to the cluster"),
+    Scenario(settings, "configuration", "Change a setting", "Configure a node"),
+    Scenario(backup, "backup", "Create a backup", "Schedule backups"),
+    Scenario(restore, "restore", "Restore a cluster", "Test a backup"),
+    Scenario(recover, "recover", "Recover from a surviving node"),
+    Scenario(grow_by_slots, "scale", "Spread a database by hash slots"),
+    Scenario(initial_shards, "scale"),
+    Scenario(cache, "memory", "Run a cache"),
+    Scenario(out_of_memory, "memory", "Resolve out-of-memory errors"),
+    Scenario(upgrade, "deploy", "Upgrade"),
+    Scenario(users, "users", "Add a user", "Change or remove a user", "Rotate a password"),
+    Scenario(slow_commands, "monitoring", "Find slow commands and hot keys"),
+    Scenario(prometheus, "monitoring", "Set up Prometheus"),
+    Scenario(check_cluster, "monitoring", "Check a cluster"),
+    Scenario(data_commands, "configuration", "Read and write keys"),
+    Scenario(certificates, "tls", "Enable TLS for clients", "Require client certificates"),
+]

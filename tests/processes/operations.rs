@@ -1,5 +1,5 @@
-//! Extracts the commands from `docs/operate/practise.md` and runs them, to test that they work as
-//! documented.
+//! Runs `operations.sh`, which takes one cluster through the main operating procedures. Unlike
+//! `tests/guides`, this test does not require root.
 
 use std::fs;
 use std::net::TcpListener;
@@ -62,12 +62,7 @@ fn the_commands_for_operators_work() {
     if !tool::is_there(&["curl", "--version"]) {
         return;
     }
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/practise.md");
-    let script = commands(&fs::read_to_string(page).unwrap(), "```sh");
-    for command in ["quorate recover", "quorate member replace", "quorate backup restore"] {
-        assert!(script.contains(command), "{command}: {script}");
-    }
-    let script = script.replace("740", &ports(1_000));
+    let script = include_str!("operations.sh").replace("740", &ports(1_000));
     let dir = TempDir::with_prefix("quorate-operations-").unwrap();
     let nodes = Nodes(dir.path());
     let binary = Path::new(binary()).parent().unwrap();

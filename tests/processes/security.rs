@@ -12,7 +12,7 @@ use crate::quorate::binary;
 use crate::{quorate, tool};
 
 const PAGE: &str = concat!(
-    include_str!("../../docs/operate/secure.md"),
+    include_str!("../../docs/operate/deploy.md"),
     include_str!("../../docs/operate/tls.md")
 );
 const LIMIT: Duration = Duration::from_secs(60);

@@ -37,7 +37,7 @@ pub enum Engine {
     Disk {
         /// The size of the cache for frequently used data. This does not limit the node's total
         /// memory use: for example, writes that have not been flushed to disk need about 100 MiB
-        /// more. See `docs/operate/sizing.md`.
+        /// more. See `docs/operate/memory.md`.
         cache_bytes: u64,
     },
 }

@@ -1,5 +1,26 @@
 //! Serves the endpoints under `/v1/cluster/shards` that start, cancel and monitor shard splits and
 //! moves.
+//!
+//! The response of `GET /v1/cluster/shards/changes` has these fields:
+//!
+//! | Field | Value |
+//! | --- | --- |
+//! | `version` | A counter that increases whenever the root group records an operation, or the start or end of a split or move |
+//! | `slots` | The slots of each shard, starting with shard 1 |
+//! | `wanted_shards` | The target shard count of the entire cluster, or the current count if that is higher |
+//! | `namespaces` | Only with namespaces: each namespace's number (`namespace`), `prefixes`, `shards` and description (`text`), and whether it is `whole` |
+//! | `wanted_prefixes`, `encoded_namespaces` | Only with namespaces: the prefixes of the operation in progress, and the table that Quorate's tools read, in base64 |
+//! | `split.prefixes`, `split.namespace_label` | Only if the current split creates a namespace: its prefixes, as a list and as text |
+//! | `split` | The current split, or `null`: the group being split (`parent`, 0 for the root group), the new shard (`child`), its `slots` and its nodes (`machines`) |
+//! | `progress` | The split's `step` (`planned`, `copying`, `forking` or `cleaning`) and a description (`text`), or `null` when all splits have finished |
+//! | `progress.learners` | During `copying`: each new replica's node (`id`) and the log bytes that it is missing (`lacks_bytes`, `null` until it has a snapshot) |
+//! | `moves` | The running and queued moves |
+//! | `leaving` | The nodes that will be removed once their replicas have moved |
+//! | `split_obstacle`, `move_obstacle` | The reason why a split or a move is blocked, or `null` |
+//! | `machines` | The resource usage of each node, which can be 2 seconds old |
+//!
+//! A move's `from` is `null` if the move only adds a voter, and its `to` is `null` if the move only
+//! removes a voter. A prefix that is not UTF-8 has the form `{"base64":"..."}`.
 
 use std::sync::Arc;
 

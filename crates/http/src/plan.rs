@@ -1,5 +1,15 @@
 //! Serves `/v1/cluster/shards/plan`, which watches the traffic of all nodes, and then proposes
-//! splits or checks one split (`docs/reference/shard-plan.md`).
+//! splits or checks one split (`docs/operate/scale.md`).
+//!
+//! The response is sent when the watch ends, so a reverse proxy needs a longer timeout.
+//!
+//! | response field | meaning |
+//! | --- | --- |
+//! | `watch_ms` | the requested duration |
+//! | `groups` | `prefixes`, `text`, the counts `requests` and `writes`, `clients`, and a `command` and a `note` that can be null; empty for a check |
+//! | `broken` | requests that would fail, with `client`, `command`, `keys` and `text` |
+//! | `unwatched` | each `node` whose traffic is missing, with the `reason`. Unless this list is empty, the report is incomplete and has no commands |
+//! | `warnings` | sentences for the operator |
 
 mod labels;
 mod nodes;

@@ -1,5 +1,5 @@
 //! Counts, in an unsharded cluster, the cross-slot requests that a sharded cluster would reject, so
-//! that the first split can warn about them (`docs/reference/shards.md`).
+//! that the first split can warn about them (`docs/operate/scale.md`).
 //!
 //! Computing a key's slot costs as much as a short command. So commands that have often been found
 //! to cross slots and scripts that have often run are only sampled, and each sample also counts for

@@ -1,4 +1,4 @@
-# docs/reference/helm.md explains these values. values.schema.json rejects unknown values.
+# docs/operate/kubernetes.md explains how to operate the chart. values.schema.json rejects unknown values, and lists the flags that `settings` accepts.
 
 # The image, with a tag or a digest. A released chart defaults to the image of that release.
 # With the chart from the source tree, run `make image` and push the result to your registry.
@@ -24,9 +24,10 @@ bootstrap: true
 memberNames: {}
 
 # The pod label that contains the pod's zone, such as topology.kubernetes.io/zone. A pod without that label has no zone.
+# The chart does not copy the label from the Kubernetes node to the pod. `settings.zone` overrides the label.
 zoneLabel: ""
 
-# A Secret with the keys `password` and `cluster-secret`. Default: the chart generates one.
+# A Secret with the keys `password` and `cluster-secret`. Use a separate Secret for each release. Default: the chart generates one.
 existingSecret: ""
 
 # An existing service account for the pods, such as one with an IAM role for backups. Default: the namespace's default account.
@@ -101,6 +102,7 @@ podAnnotations: {}
 
 clusterDomain: cluster.local
 
+# A ServiceMonitor for the Prometheus Operator, which logs in with the client password.
 serviceMonitor:
   enabled: false
   # The labels by which your Prometheus selects its ServiceMonitors.

@@ -7,7 +7,7 @@ use crate::{OwnedCall, Watch};
 
 /// The commands that a connection answers itself. With shards they need no data, or reach them
 /// through a command that has a rule. A new one is added here once it is known to be right with
-/// shards, and to `docs/reference/shards.md` if it behaves differently there.
+/// shards, and to `docs/operate/shard-rules.md` if it behaves differently there.
 const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCARD DUMP ECHO EXEC \
     FUNCTION HELLO HOTKEYS IMPORT INFO LATENCY LCS LEADER MODULE MONITOR MULTI PING PSUBSCRIBE \
     PUBLISH PUBSUB PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF RESET RESTORE ROLE SCRIPT SELECT \

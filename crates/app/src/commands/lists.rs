@@ -1,5 +1,15 @@
 //! Collects rows from all members, and groups, sorts and prints the rows for `quorate slowlog` and
 //! `quorate clients`.
+//!
+//! Scripts depend on the JSON output. It contains `rows`, the number of omitted rows (`more`), and
+//! the members that did not respond (`unanswered`).
+//!
+//! | Command | Fields of each row |
+//! | --- | --- |
+//! | `slowlog` | `node`, `id`, `at_ms`, `command`, `args`, `client`, `addr`, `name`, `executing_us`, `waiting_us`, `total_us` |
+//! | `slowlog --by WHAT` | The grouping field, `count`, and the sums of `executing_us`, `waiting_us` and `total_us` |
+//! | `clients` | `node`, `id`, `client`, `addr`, `name`, `user`, `library`, `library_version`, `age_s`, `idle_s`, `memory_bytes`, `flags`, `command` |
+//! | `clients --by WHAT` | The grouping field, `count`, and the sum of `memory_bytes` |
 
 pub(crate) mod clients;
 pub(crate) mod slowlog;

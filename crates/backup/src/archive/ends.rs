@@ -9,6 +9,9 @@
 //!
 //! Several nodes can replace the file, and each node preserves any later watermarks that it finds
 //! there. A watermark never becomes false, so the order of these writes does not matter.
+//!
+//! An archive file is stored before a watermark covers it. If the cluster crashes in between and
+//! that file is later lost, the loss goes undetected.
 
 use std::io::{self, Read as _};
 

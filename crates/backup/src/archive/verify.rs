@@ -1,5 +1,10 @@
 //! Verifies an archive by replaying it. The digest of the replayed state must match the digest
 //! recorded in each archive file and in each backup.
+//!
+//! After a gap, the replay continues from the next backup, but the verification fails, because
+//! entries that were never archived look like a deleted file. Backups after the end of the archive
+//! are only checked for damage, because an idle cluster looks like a cluster that has stopped
+//! archiving.
 
 use std::collections::VecDeque;
 use std::path::Path;

@@ -2,6 +2,11 @@
 //!
 //! Nothing is recorded about a loss. Instead, the backups that show it are kept as well, so every
 //! member finds the loss again, even after the number of keys has recovered.
+//!
+//! In a sharded cluster, a flush that clients have refilled is detected only in the default
+//! namespace, and only if shard 1 had a key in the flushed database and the versioned keys take
+//! less than 64 MiB in the backup. A split that moves most keys to a new namespace counts as a
+//! loss.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

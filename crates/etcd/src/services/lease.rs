@@ -1,4 +1,8 @@
 //! Implements etcd's Lease service, which grants, renews, inspects and revokes leases.
+//!
+//! A lease has no owner, so permissions depend on its keys. Two kinds of user can renew every
+//! lease: a user whose ACL rules allow `VKV.LEASE` and one writable key pattern, and a user whose
+//! roles have more than 2 KiB of writable key ranges.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};

@@ -1,5 +1,8 @@
 //! Rejects cross-site browser requests, using the `Origin` and `Sec-Fetch-Site` headers, which a
 //! web page can't forge. Clients other than browsers send neither header, and are allowed.
+//!
+//! Browsers send `Sec-Fetch-Site` only over HTTPS and to `localhost`. Over plain HTTP, another site
+//! can therefore still measure how long a read takes.
 
 use axum::http::{HeaderMap, header};
 

@@ -1,5 +1,8 @@
 // Emulates the state of a Redis connection. The node treats each HTTP request as a new connection,
 // so the console tracks the selected database, the open transaction and the watched keys.
+//
+// WATCH cannot detect that another client has created and then deleted a watched key that did not
+// exist.
 
 import { isProblem, run } from "../api.js";
 import { factsOf } from "../keys/edit.js";

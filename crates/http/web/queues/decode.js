@@ -1,5 +1,9 @@
 // Converts the records of BullMQ, Sidekiq, Celery and RQ into one job format. Only JSON and zlib
 // are decoded: a Python pickle is displayed as bytes, and never interpreted.
+//
+// Celery results must use the JSON serializer, and messages must use protocol version 2. A result
+// has a name and arguments only with `result_extended`, and a Sidekiq error has a stack trace only
+// with the `backtrace` option.
 
 import { escaped, toArray } from "../bytes.js";
 import { counted } from "../format.js";

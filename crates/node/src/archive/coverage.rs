@@ -3,6 +3,10 @@
 //! Only a node's own settings can name a backup location, so moves and replacements can leave a
 //! group without a member that has one. Every node is a member of the root group, and reports its
 //! archive location there. Each node compares these reports with the members of every shard.
+//!
+//! If the node that created the last backup is reachable but has no backup settings, the operator
+//! has disabled backups, and no alarm is raised. A member that restarts after that node was
+//! replaced under the same name mistakes the new node for the old one, and raises no alarm either.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,10 @@
 //! Implements SLOWLOG and HOTKEYS, which report slow commands and the most frequently accessed
 //! keys.
+//!
+//! `SLOWLOG GET count WITHEXECUTION` adds a seventh field to each entry: the execution time in
+//! microseconds. Data commands are timed only on worker threads, so a command that runs on the
+//! event loop, or for less than a millisecond, reports 0. Storing a large result in several log
+//! entries counts as waiting time.
 
 use quorate_api::{Args, Reply};
 

@@ -1,5 +1,18 @@
 //! Decides which details of other clients' commands a user may see in diagnostics. A user only sees
 //! information that the user's own permissions already give access to.
+//!
+//! | Information | Shown by | Required permissions |
+//! | --- | --- | --- |
+//! | Command arguments, except as listed in the next four rows | `SLOWLOG GET`, `MONITOR`, `FUNCTION STATS` | `%R~*` |
+//! | Arguments of pub/sub commands | `SLOWLOG GET`, `MONITOR` | `%R~*` and `&*` |
+//! | Arguments of `VKV.*` commands (values are never shown) | `SLOWLOG GET`, `MONITOR` | `%R~*` and `VKV.RANGE` |
+//! | Arguments of `ACL`, `CONFIG` and `FUNCTION` (passwords are never shown) | `SLOWLOG GET`, `MONITOR` | `%R~*`, and `ACL USERS`, `CONFIG GET` or `FUNCTION LIST` respectively |
+//! | Arguments of `CLIENT` and `HELLO` | `SLOWLOG GET`, `MONITOR` | `%R~*`, `CLIENT LIST` and `ACL USERS` |
+//! | Client addresses and names | `SLOWLOG GET`, `MONITOR`, `ACL LOG` | `CLIENT LIST` |
+//! | Names of other users | `CLIENT LIST`, `ACL LOG` | `ACL USERS` or `ACL LIST` |
+//! | Name of a hot key | `HOTKEYS` | A key pattern that matches the key |
+//! | Name of a key to which another user was denied access | `ACL LOG` | Any one of: a key pattern that matches the key, `SCAN`, or `KEYS`. For a versioned key: `VKV.RANGE` on all keys |
+//! | Name of a channel to which another user was denied access | `ACL LOG` | A matching channel pattern, or `PUBSUB CHANNELS` |
 
 use quorate_api::command::{self, Family};
 use quorate_api::versioned::{KeyRange, RangeRequest, Request as _};

@@ -3,6 +3,8 @@
 //! Each Raft group has its own script cache. However, a client that has sent a body once expects
 //! `EVALSHA` to work for any key, and inside `MULTI` the client cannot recover from `NOSCRIPT`. The
 //! router therefore rewrites the first `EVALSHA` for each group to an `EVAL` with the cached body.
+//!
+//! `SCRIPT FLUSH` on another node does not clear this cache.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
 //! Checks that, after the faults have ended, every shard matches the configuration in the root
-//! group (`docs/reference/shards.md`).
+//! group (`docs/operate/scale.md`).
 //!
 //! | property | guarantee |
 //! | --- | --- |

@@ -71,7 +71,7 @@ fn is_mention(command: &str) -> bool {
 #[test]
 fn every_command_in_a_message_parses_and_stands_between_backticks() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let alerts = ["packaging/monitoring/alerts.yml", "docs/operate/alerts.md"];
+    let alerts = ["packaging/monitoring/alerts.yml", "docs/operate/troubleshooting.md"];
     let mut paths = Vec::from(alerts.map(|path| root.join(path)));
     sources(&root.join("crates"), &mut paths);
     let (mut wrong, mut whole) = (Vec::new(), 0);

@@ -1,5 +1,9 @@
 //! Checks whether the nodes have enough memory and disk space for splits. All checks are pure
 //! functions of shard sizes and node limits.
+//!
+//! The checks assume that a split by slots halves the data. A shard's size comes from its leader. A
+//! leader with the disk engine reports the size on disk, so a node with the memory engine can need
+//! more memory than the checks assume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

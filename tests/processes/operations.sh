@@ -1,22 +1,15 @@
-# Practise on one machine
+# shellcheck shell=sh
+# The main operating procedures on one local cluster. operations.rs replaces the ports, and runs this script with `sh -eu` in an empty directory.
 
-This guide rehearses the main operating procedures on a local cluster. Run the scripts in order, in one shell and in an empty directory. They require `quorate`,
-`curl` and the ports 7400 to 7405. [An automated test](../../tests/processes/operations.rs) runs the same scripts. The nodes use no password, so unset
-`QUORATE_PASSWORD_FILE` if you have set it. If you have saved a connection, also set `QUORATE_CONNECTION=off`.
-
-## Start three nodes
-
-Define shell functions that start a node, wait until it is ready, and stop it. Then create a cluster, and write a key that the later scripts check.
-
-```sh
+# Start three nodes.
 peers=127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
 start() { # name, port, flags
   name=$1 port=$2; shift 2
-  quorate serve --id $name --listen 127.0.0.1:$port --data-dir $name "$@" >>$name.log 2>&1 &
-  echo $! > $name.pid
+  quorate serve --id "$name" --listen "127.0.0.1:$port" --data-dir "$name" "$@" >>"$name.log" 2>&1 &
+  echo $! > "$name.pid"
 }
-ready() { until curl -sf 127.0.0.1:$1/readyz >/dev/null; do sleep 0.1; done; }
-stop() { kill -TERM $(cat $1.pid); while kill -0 $(cat $1.pid) 2>/dev/null; do sleep 0.1; done; }
+ready() { until curl -sf "127.0.0.1:$1/readyz" >/dev/null; do sleep 0.1; done; }
+stop() { kill -TERM "$(cat "$1.pid")"; while kill -0 "$(cat "$1.pid")" 2>/dev/null; do sleep 0.1; done; }
 
 start n1 7400 --bootstrap-expect 3 --peers $peers
 start n2 7401 --bootstrap-expect 3 --peers $peers
@@ -24,42 +17,26 @@ start n3 7402 --bootstrap-expect 3 --peers $peers
 ready 7400; ready 7401; ready 7402
 quorate member list --addr 127.0.0.1:7401
 curl -sf -X PUT -d hello 127.0.0.1:7402/v1/kv/greeting
-```
 
-## Perform a rolling upgrade
-
-Restart one node at a time, and wait until the node is ready before you continue.
-
-```sh
+# Perform a rolling restart.
 for node in 1 2 3; do
   stop n$node
-  # In a real upgrade, install the new binary here.
   start n$node 740$((node - 1)) --bootstrap-expect 3 --peers $peers
   ready 740$((node - 1))
 done
 quorate status --addr 127.0.0.1:7400
 quorate doctor --addr 127.0.0.1:7400 --data-dir n1
-```
 
-## Replace a failed node
-
-Kill n3 to simulate the loss of its host, and replace it with a new node, n4.
-
-```sh
-kill -9 $(cat n3.pid)
+# Replace a failed node.
+kill -9 "$(cat n3.pid)"
 start n4 7403
 until curl -sf 127.0.0.1:7403/livez >/dev/null; do sleep 0.1; done
 quorate member replace n3 127.0.0.1:7403 --addr 127.0.0.1:7400
 quorate member list --addr 127.0.0.1:7400
 curl -sf 127.0.0.1:7403/v1/kv/greeting | grep -q hello
-```
 
-## Replace a failed disk
-
-Kill n2 and delete its data directory. Then restart n2, and replace the old member with the empty node.
-
-```sh
-kill -9 $(cat n2.pid)
+# Replace a failed disk.
+kill -9 "$(cat n2.pid)"
 while curl -sf 127.0.0.1:7401/livez >/dev/null; do sleep 0.1; done
 rm -r n2
 start n2 7401 --bootstrap-expect 3 --peers $peers
@@ -67,13 +44,8 @@ until curl -sf 127.0.0.1:7401/livez >/dev/null; do sleep 0.1; done
 ready 7400
 quorate member replace n2 --addr 127.0.0.1:7400
 curl -sf 127.0.0.1:7401/v1/kv/greeting | grep -q hello
-```
 
-## Back up and restore
-
-Create a backup, overwrite the key, and restore the backup into a second cluster. The second cluster has the original value, and the first cluster keeps the new value.
-
-```sh
+# Back up and restore.
 quorate backup create backup.qbk --addr 127.0.0.1:7401
 quorate backup verify backup.qbk
 curl -sf -X PUT -d ruined 127.0.0.1:7401/v1/kv/greeting
@@ -86,14 +58,9 @@ curl -sf 127.0.0.1:7405/v1/kv/greeting | grep -q hello
 curl -sf 127.0.0.1:7400/v1/kv/greeting | grep -q ruined
 stop r2; stop r1
 curl -sf -X PUT -d hello 127.0.0.1:7400/v1/kv/greeting
-```
 
-## Recover from the loss of the majority
-
-Kill two of the three voters. Create a new cluster from the data directory of n1, and add two empty nodes. The last line stops all nodes.
-
-```sh
-kill -9 $(cat n2.pid) $(cat n4.pid)
+# Recover from the loss of the majority.
+kill -9 "$(cat n2.pid)" "$(cat n4.pid)"
 stop n1
 quorate recover --data-dir n1 --dry-run
 quorate recover --data-dir n1 --yes
@@ -104,7 +71,6 @@ rm -r n2
 start n2 7401 --join 127.0.0.1:7400
 start n5 7402 --join 127.0.0.1:7400
 ready 7401; ready 7402
-until [ $(quorate member list --addr 127.0.0.1:7400 | grep -cE 'follower|leader') = 3 ]; do sleep 0.1; done
+until [ "$(quorate member list --addr 127.0.0.1:7400 | grep -cE 'follower|leader')" = 3 ]; do sleep 0.1; done
 quorate member list --addr 127.0.0.1:7401
 stop n1; stop n2; stop n5
-```
