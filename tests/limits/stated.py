@@ -137,8 +137,7 @@ OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("con
 BLOCKING_ROW, TRACKED_ROW = "memory for blocked commands such as `BLPOP`", "keys tracked for client-side caching"
 BLOCKED = limit("blocked", "64 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
 BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "16,000"))
-BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("data that a blocked client sends after its blocking command"),
-                       command("A command stops waiting"))
+BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("data that a blocked client sends after its blocking command"))
 TRACKED_KEYS = limit("tracked-keys", "1,000,000", ONLY_RESP, "", row(TRACKED_ROW))
 TRACKED_BYTES = limit("tracked-bytes", "64 MiB", ONLY_RESP, "", row(TRACKED_ROW, "144"))
 TRACKED_READ = limit("tracked-read", "8192", ONLY_RESP, "", row(TRACKED_ROW))

@@ -39,6 +39,7 @@ const DIFFERENCES: &str = "
   does not apply once the client has sent data, or on a Redis-only port (`--resp-listen`).
 - `CLIENT PAUSE` suspends the commands that this node receives from Redis clients and through the HTTP endpoint `/v1/commands`. Other HTTP requests and the
   clients of other nodes are not affected. `CLIENT UNPAUSE` is never suspended. Keys continue to expire during a pause.
+- Blocking commands have [their own guarantees](../start/guarantees.md#blocking-commands).
 
 **Sentinel and Cluster** ([connecting an application](../use/connect.md))
 
@@ -48,10 +49,6 @@ const DIFFERENCES: &str = "
 - In cluster mode, a follower's `PUBSUB` reports zero subscribers after `READONLY`, because Cluster clients add up the replies of all nodes. For stale reads with
   complete counts, send `CLIENT CONSISTENCY STALE` instead.
 - `redis-benchmark --cluster` refuses to run against a single master. `redis-cli --cluster backup` fails; use `redis-cli --rdb` instead.
-
-**Blocking commands** ([guarantees](../start/guarantees.md#blocking-commands))
-
-- A command stops waiting when its client has pipelined 32 MiB of further commands behind it. The reply is the same as for a timeout.
 
 **Pub/sub**
 

@@ -111,8 +111,8 @@ mod tests {
     fn directories_exist_when_a_file_is_in_them() {
         let tree = Tree::of(&[("docs/design/x.md", ""), ("docs-old", "")]);
         assert!(tree.has("docs/design/x.md"));
-        assert!(tree.has("docs/decisions") && tree.has("docs/") && tree.has(""));
-        assert!(!tree.has("docs/dec"));
+        assert!(tree.has("docs/design") && tree.has("docs/") && tree.has(""));
+        assert!(!tree.has("docs/des"));
     }
 
     #[test]
