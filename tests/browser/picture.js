@@ -1,4 +1,4 @@
-// Generates the README's animation. Run it with `tests/browser/run picture.js`.
+// Generates the quick start's animation. Run it with `tests/browser/run picture.js`.
 //
 // The script kills the leader of a running demo and records the drill page as an animated SVG,
 // which is much smaller than a video.
@@ -174,7 +174,7 @@ function animate(frames) {
   });
 }
 
-test("the README's picture", async (t) => {
+test("the quick start's picture", async (t) => {
   const dir = await mkdtemp(join(tmpdir(), "quorate-picture-"));
   const demo = spawn(process.env.QUORATE_TEST_BINARY ?? "quorate", ["demo", "--dir", dir]);
   const ended = once(demo, "exit");
@@ -194,7 +194,7 @@ test("the README's picture", async (t) => {
   });
   // Painting takes time from the recording.
   await page.addStyleTag({ content: "body { opacity: 0 }" });
-  // The picture must fit on the README's first screen.
+  // The picture must fit on one screen.
   await page.addStyleTag({ content: ".logs, .scenes, .legend li:last-child { display: none }" });
 
   const checked = async () => Number(await page.locator("[data-count=checked]").innerText());
