@@ -64,11 +64,12 @@ impl IoThreads {
 
     /// Moves `stream` to an I/O thread, and returns a proxy stream for the calling thread. The
     /// stream's handshake must be complete.
-    pub fn take(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+    pub fn take(&self, mut stream: Box<dyn Stream>) -> Box<dyn Stream> {
         let Some(thread) = self.threads.get(self.next.get()) else { return stream };
         self.next.set((self.next.get() + 1) % self.threads.len());
         let queues = Arc::default();
-        let near = QueuedStream::new(&*stream, Arc::clone(&queues), Arc::clone(&thread.to_thread));
+        let near =
+            QueuedStream::new(&mut stream, Arc::clone(&queues), Arc::clone(&thread.to_thread));
         // If the thread has ended, the pump is dropped, which ends the connection.
         drop(thread.pumps.send(Pump::new(stream, queues, Arc::clone(&thread.to_loop))));
         Box::new(near)

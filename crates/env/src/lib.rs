@@ -18,6 +18,7 @@ pub mod local;
 pub mod mux;
 pub mod net;
 pub mod overlay;
+pub mod peer;
 pub mod real;
 pub mod rng;
 pub mod suite;

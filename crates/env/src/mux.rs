@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use crate::net::Stream;
+use crate::peer::PeerState;
 
 #[cfg(test)]
 mod tests;
@@ -256,5 +257,9 @@ impl Stream for Replayed {
 
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         self.stream.move_to_this_thread()
+    }
+
+    fn peer_state(&self) -> PeerState {
+        self.stream.peer_state()
     }
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::peer::PeerState;
+
 /// Precedes the path in the address of a Unix socket listener.
 pub const UNIX_SCHEME: &str = "unix://";
 
@@ -44,6 +46,12 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn is_encrypted(&self) -> bool {
         false
     }
+    /// Asks the operating system whether the peer has closed the connection, without reading from
+    /// the connection. A stream that cannot tell reports an open connection.
+    #[doc(hidden)]
+    fn peer_state(&self) -> PeerState {
+        PeerState::Open
+    }
     /// Registers the connection with the calling thread's executor, instead of the executor of the
     /// thread that opened it.
     ///
@@ -72,6 +80,9 @@ impl Stream for Box<dyn Stream> {
     }
     fn is_encrypted(&self) -> bool {
         (**self).is_encrypted()
+    }
+    fn peer_state(&self) -> PeerState {
+        (**self).peer_state()
     }
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         (**self).move_to_this_thread()

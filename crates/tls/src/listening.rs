@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_env::mux::{self, Protocol, TLS_HANDSHAKE};
 use quorate_env::net::{Certificate, Connecting, Resolving};
+use quorate_env::peer::PeerState;
 use quorate_env::{Env, Listener, Net, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 
@@ -318,6 +319,13 @@ impl Stream for Opening {
         match self {
             Self::New { stream, .. } | Self::Done(stream) => stream.keep_alive(idle),
             Self::Begun { .. } => Ok(()),
+        }
+    }
+
+    fn peer_state(&self) -> PeerState {
+        match self {
+            Self::New { stream, .. } | Self::Done(stream) => stream.peer_state(),
+            Self::Begun { .. } => PeerState::Open,
         }
     }
 }

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_env::Stream;
+use quorate_env::peer::PeerState;
 use rustls::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -171,5 +172,9 @@ impl Stream for TlsStream {
 
     fn is_encrypted(&self) -> bool {
         true
+    }
+
+    fn peer_state(&self) -> PeerState {
+        self.wire.stream.peer_state()
     }
 }

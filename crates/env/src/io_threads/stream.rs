@@ -10,10 +10,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
 use super::wakers::Wakers;
 use crate::net::Stream;
+use crate::peer::{PeerState, PeerWatch};
 
 pub(super) struct QueuedStream {
     queues: Arc<Queues>,
     to_thread: Arc<Wakers>,
+    socket: PeerWatch,
     peer_addr: String,
     local_addr: String,
     certified_names: Vec<String>,
@@ -21,10 +23,15 @@ pub(super) struct QueuedStream {
 }
 
 impl QueuedStream {
-    pub(super) fn new(stream: &dyn Stream, queues: Arc<Queues>, to_thread: Arc<Wakers>) -> Self {
+    pub(super) fn new(
+        stream: &mut Box<dyn Stream>,
+        queues: Arc<Queues>,
+        to_thread: Arc<Wakers>,
+    ) -> Self {
         Self {
             queues,
             to_thread,
+            socket: PeerWatch::attach(stream),
             peer_addr: stream.peer_addr(),
             local_addr: stream.local_addr(),
             certified_names: stream.certified_names().to_vec(),
@@ -118,6 +125,10 @@ impl Stream for QueuedStream {
 
     fn is_encrypted(&self) -> bool {
         self.is_encrypted
+    }
+
+    fn peer_state(&self) -> PeerState {
+        self.socket.state()
     }
 }
 

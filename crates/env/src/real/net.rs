@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::sockopt;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,6 +15,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::unix_socket;
 use crate::net::{Connecting, Listener, Net, Resolving, Stream};
+use crate::peer::PeerState;
 
 /// How many connections may wait to be accepted: the most that Linux allows by default. Further
 /// clients try again only after a second or more.
@@ -136,6 +138,28 @@ impl Listener for RealListener {
     }
 }
 
+/// Polls `socket` for a hang-up, which the kernel reports even if unread bytes precede the end.
+pub(super) fn peer_state_of(socket: &impl std::os::fd::AsFd) -> PeerState {
+    // Other systems report the end of the peer's data as `HUP`, and only to a poll for input.
+    #[cfg(target_os = "linux")]
+    let (requested, reset, finished) = (PollFlags::RDHUP, PollFlags::HUP, PollFlags::RDHUP);
+    #[cfg(not(target_os = "linux"))]
+    let (requested, reset, finished) = (PollFlags::IN, PollFlags::ERR, PollFlags::HUP);
+
+    let mut polled = [PollFd::new(socket, requested)];
+    if let Err(error) = rustix::event::poll(&mut polled, Some(&Timespec::default())) {
+        tracing::debug!(%error, "could not poll a socket, which therefore counts as open");
+    }
+    let events = polled[0].revents();
+    if events.intersects(reset | PollFlags::ERR) {
+        PeerState::Reset
+    } else if events.intersects(finished) {
+        PeerState::Finished
+    } else {
+        PeerState::Open
+    }
+}
+
 impl Stream for RealStream {
     fn peer_addr(&self) -> String {
         self.0.peer_addr().map(|addr| addr.to_string()).unwrap_or_default()
@@ -160,6 +184,10 @@ impl Stream for RealStream {
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         self.0 = TcpStream::from_std(self.0.as_fd().try_clone_to_owned()?.into())?;
         Ok(())
+    }
+
+    fn peer_state(&self) -> PeerState {
+        peer_state_of(&self.0)
     }
 }
 

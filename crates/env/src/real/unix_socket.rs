@@ -12,6 +12,7 @@ use rustix::net::SocketAddrUnix;
 use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
 use crate::net::{Listener, Stream, UNIX_SCHEME};
+use crate::peer::PeerState;
 
 /// A client of a Unix socket has no address, but logs and CLIENT LIST need a `host:port`.
 const CONNECTION_ADDR: &str = "unix:0";
@@ -84,6 +85,10 @@ impl Stream for UnixStream {
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         *self = Self::from_std(self.as_fd().try_clone_to_owned()?.into())?;
         Ok(())
+    }
+
+    fn peer_state(&self) -> PeerState {
+        super::net::peer_state_of(self)
     }
 }
 

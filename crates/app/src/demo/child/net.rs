@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_env::net::{Connecting, Listener, Net, Resolving, Stream};
+use quorate_env::peer::PeerState;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
@@ -186,6 +187,10 @@ impl Stream for Link {
 
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         self.real.move_to_this_thread()
+    }
+
+    fn peer_state(&self) -> PeerState {
+        self.real.peer_state()
     }
 }
 

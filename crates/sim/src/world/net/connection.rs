@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::task::{Poll, Waker};
 
+use quorate_env::peer::PeerState;
+
 use super::event::WireEvent;
 use super::id::{ConnectionId, Side};
 use super::labelled::Label;
@@ -71,6 +73,14 @@ impl End {
             inbox: Inbox::default(),
             reader: None,
             writer: None,
+        }
+    }
+
+    pub(crate) fn peer_state(&self) -> PeerState {
+        match (self.error, self.inbox.eof) {
+            (Some(_), _) => PeerState::Reset,
+            (None, true) => PeerState::Finished,
+            (None, false) => PeerState::Open,
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_env::Stream;
+use quorate_env::peer::PeerState;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::id::{ConnectionId, Side};
@@ -49,6 +50,12 @@ impl Stream for SimStream {
 
     fn local_addr(&self) -> String {
         self.local.clone()
+    }
+
+    fn peer_state(&self) -> PeerState {
+        let wire = lock(&self.shared.wire);
+        let connection = wire.connections.get(&self.connection);
+        connection.map_or(PeerState::Reset, |it| it.end(self.side).peer_state())
     }
 }
 
