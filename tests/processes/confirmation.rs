@@ -98,7 +98,7 @@ fn removals_merges_and_recoveries_ask_first() {
         assert_contains(&at_terminal(&at(line), "n"), &["n3 at", "not confirmed"]);
     }
     assert_eq!(cluster.status(0).unwrap().voters().len(), 3);
-    assert_contains(&at_terminal(&at("member remove n3"), "y"), &["no member any more"]);
+    assert_contains(&at_terminal(&at("member remove n3"), "y"), &["no longer a member"]);
     cluster.wait_for_end(2, LONG);
 
     cluster.kill(&[0, 1]);

@@ -37,7 +37,7 @@ fn a_single_node_grows_to_four_machines_and_the_one_that_is_asked_leaves() {
         if tables.iter().all(is_right) { Ok(()) } else { Err(tables.concat()) }
     });
     assert!(done(&at("member remove n1 --dry-run")).contains("holds a voting replica of"));
-    assert!(done(&at("member remove n1")).contains("no member any more"));
+    assert!(done(&at("member remove n1")).contains("no longer a member"));
     assert_eq!(cluster.wait_for_end(0, LONG).code(), Some(3));
     wait_for_members(&cluster, "n2 n3 n4");
     assert_eq!(cluster.ask::<[String; 2]>(3, &["MGET", "foo", "bar"]), ["1", "2"]);

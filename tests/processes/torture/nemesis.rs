@@ -38,7 +38,7 @@ const SYNCING: &[&str] =
 /// Within this time a node ends whose fsync has failed, if it is one that it can't do without: it
 /// may be stopped meanwhile.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
-/// How a node ends that is no member any more.
+/// How a node ends that is no longer a member.
 const REMOVED: &str = "was removed from the cluster";
 /// And with which code: nobody should start it again.
 const REMOVED_CODE: i32 = 3;

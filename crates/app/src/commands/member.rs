@@ -185,7 +185,7 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
         "remove" => Order {
             line: format!("DELETE {}{}", path(""), force()?),
             body: Value::Null,
-            done: format!("{member} is no member any more; if it runs, it stops by itself"),
+            done: format!("{member} is no longer a member, and stops automatically"),
             until: None,
         },
         "transfer" => Order {

@@ -227,7 +227,7 @@ impl ClusterOverview {
             };
             for name in &shard.voters {
                 if !cluster.hosts.contains_key(name) {
-                    let eligibility = Eligibility::Leaving(format!("{name} is no member any more"));
+                    let eligibility = Eligibility::Leaving(format!("{name} is no longer a member"));
                     cluster.hosts.insert(name.clone(), Host { eligibility, ..Host::default() });
                 }
             }
