@@ -167,6 +167,8 @@ def abandon_pops(tries: Tries) -> None:
 
 def jobs_return_in_order_if_their_workers_leave_before_the_commit(tries: Tries) -> bool:
     single, shared = (tries.queues(group, may_stay_pending=True) for group in ["one worker, five jobs", "two workers, five jobs"])
+    for queue in shared:
+        queue.keeps_order = False
     for _ in range(5):
         push(tries.other, single + shared)
     workers = tries.connect(tries.node, single + shared + shared)

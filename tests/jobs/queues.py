@@ -50,6 +50,8 @@ class Queue:
     acknowledged: list[int] = dataclasses.field(default_factory=list)
     delivered: list[int] = dataclasses.field(default_factory=list)
     has_living_worker: bool = False
+    # Each pop is undone by a write of its own, so only the jobs of one pop keep their order.
+    keeps_order: bool = True
 
     def next_push(self) -> list[object]:
         """Returns the command that adds a new job. A retry uses a new job too, so that only the server can create a duplicate."""
@@ -83,7 +85,7 @@ class Queue:
             "lost": set(self.acknowledged) - set(found) - pending,
             "duplicated": len(found) > len(set(found)),
             "wrong in the destination": keeps_jobs and sorted(taken) != sorted({*self.delivered, *pending}),
-            "reordered": (known := [job for job in waiting if job in self.acknowledged]) != sorted(known),
+            "reordered": self.keeps_order and (known := [job for job in waiting if job in self.acknowledged]) != sorted(known),
             "with a wrong score": self.pop.kind == "zset" and source[::2] != source[1::2],
             "withheld from a living worker": self.has_living_worker and waiting and not self.delivered,
         }

@@ -1,5 +1,8 @@
 //! Tests graceful shutdown on SIGTERM, including a rolling restart under load as in an upgrade.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
 use crate::cluster::Cluster;
 use crate::patience::{measured, say};
 use crate::writer::Load;
@@ -55,4 +58,19 @@ fn a_leader_that_shuts_down_hands_over_and_exits_with_0() {
     measured("a write right after a handover took", &took);
     let terms_after = cluster.status(follower).unwrap().number("/term");
     assert_eq!(terms_after, terms_before + 1, "one handover, one term");
+}
+
+#[test]
+fn a_shutdown_returns_an_element_that_its_client_has_not_finished_reading() {
+    let mut cluster = Cluster::of(1);
+    // The element is larger than the socket buffers.
+    cluster.tell(0, &["RPUSH", "jobs", &"x".repeat(24 << 20)]);
+    let mut worker = TcpStream::connect(cluster.addr(0)).unwrap();
+    worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
+    worker.read_exact(&mut [0]).unwrap();
+    assert_eq!(cluster.ask::<u64>(0, &["LLEN", "jobs"]), 0);
+    assert_eq!(cluster.terminate(0).code(), Some(0));
+    cluster.restart(0);
+    cluster.wait_until_ready();
+    assert_eq!(cluster.ask::<u64>(0, &["LLEN", "jobs"]), 1);
 }

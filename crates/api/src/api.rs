@@ -1,12 +1,13 @@
 //! Defines how front-ends access a node. Each front-end uses an [`Api`], and each client connection
 //! uses a [`Session`].
 //!
-//! No method has a default implementation. Otherwise a wrapper that forgot to forward a method,
-//! such as [`Session::act_under`], would still compile.
+//! Only methods that were added after a release have a default implementation. Otherwise a wrapper
+//! that forgot to forward a method, such as [`Session::act_under`], would still compile.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::acl::{AclVersion, Roster};
 use crate::audit::Sender;
 use crate::backup::{self, Backing};
 use crate::channels::Channels;
+use crate::delivery::Recipient;
 use crate::tracking::{Invalidations, Tracker, TrackingFigures};
 use crate::versioned::watch::WatchStream;
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
@@ -131,6 +133,10 @@ pub trait Session {
     /// Unblocks a blocked command as if it had timed out. The reply arrives through `poll_answer`
     /// as usual.
     fn cut_short(&mut self);
+    /// Identifies the client of subsequent blocking commands, so that nothing is
+    /// popped for the client after it has disconnected.
+    #[doc(hidden)]
+    fn set_recipient(&mut self, _recipient: Arc<dyn Recipient>) {}
     /// Tells a router's session that its client has used another router in the meantime, and may
     /// have seen newer data than this session has.
     #[doc(hidden)]

@@ -35,6 +35,7 @@ mod versioned;
 pub use category::{CATEGORIES, Categories};
 pub use cost::Cost;
 pub use id::CommandId;
+pub(crate) use spec::stream_options;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 pub use upgrade::{format_refusal, needs_upgrade};
 

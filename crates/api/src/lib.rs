@@ -18,6 +18,7 @@ pub mod channels;
 pub mod command;
 #[doc(hidden)]
 pub mod counters;
+pub mod delivery;
 pub mod double;
 pub mod duration;
 pub mod error;

@@ -201,6 +201,14 @@ bugs! {
     RecoveryKeepsPrefixTwice,
     /// RENAME does not update the search indexes.
     RenameBypassesIndexes,
+    /// The leader pops for a blocked client without asking whether the client is still connected.
+    PopsUnconfirmed,
+    /// A blocking pop that is not committed yet times out like any other write.
+    PopTimesOutEarly,
+    /// An element whose reply was never written is not returned to its key.
+    ElementNotReturned,
+    /// An element whose reply was never written is returned twice.
+    ElementReturnedTwice,
 }
 
 thread_local! {

@@ -8,18 +8,20 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::channels::Told;
 use quorate_api::{
-    AdminReply, AdminRequest, Answer, Api, OwnedCall, Reply, Status, Topic, Transaction,
+    AdminReply, AdminRequest, Answer, Api, OwnedCall, Reply, Session, Status, Topic, Transaction,
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::channels::{Message, relay, subscribe};
+use crate::delivery::Caller;
 use crate::error::Error;
 use crate::versioned::local::Local;
 
@@ -70,6 +72,8 @@ pub(crate) struct Change {
 /// A message to the node's thread.
 pub(crate) enum Request {
     Execute(Work, Duration, oneshot::Sender<Result<Reply, Error>>),
+    /// Executes a blocking command that consumes something for this caller.
+    Consume(Work, Arc<Caller>, Duration, oneshot::Sender<Result<Reply, Error>>),
     Administer(Change, Duration, oneshot::Sender<Result<AdminReply, Error>>),
     /// Answers with the first status that meets the condition, or with the last one at the end of
     /// the time.
@@ -106,7 +110,7 @@ pub(crate) async fn serve(
 ) {
     while let Some(request) = requests.recv().await {
         let (env, api) = (local.env.clone(), Rc::clone(&api));
-        let tasks = std::sync::Arc::clone(&env.tasks);
+        let tasks = Arc::clone(&env.tasks);
         tasks.spawn(match request {
             Request::Run(task) => task(local.clone()),
             Request::Publish(message, patience, answer) => {
@@ -144,9 +148,15 @@ pub(crate) async fn serve(
             }),
             Request::Execute(work, patience, mut answer) => Box::pin(async move {
                 let limits = Limits { patience, refused_within };
-                let result = unless_gone(&mut answer, execute(&env, &*api, &work, limits)).await;
+                let mut session = api.open();
+                let execution = execute(&env, &mut *session, &work, limits);
+                let result = unless_gone(&mut answer, execution).await;
                 drop(result.map(|result| answer.send(result)));
             }),
+            Request::Consume(work, caller, patience, answer) => {
+                let limits = Limits { patience, refused_within };
+                Box::pin(consume(env, api.open(), (work, limits), caller, answer))
+            }
             Request::Administer(change, patience, mut answer) => Box::pin(async move {
                 let carried_out = carry_out(&env, &*api, change, patience);
                 let result = unless_gone(&mut answer, carried_out).await;
@@ -263,14 +273,39 @@ impl Limits {
     }
 }
 
+/// Executes a blocking command, and undoes its pop if the reply does not reach `caller`.
+async fn consume(
+    env: Env,
+    mut session: Box<dyn Session>,
+    (work, limits): (Work, Limits),
+    caller: Arc<Caller>,
+    mut answer: oneshot::Sender<Result<Reply, Error>>,
+) {
+    session.set_recipient(Arc::<Caller>::clone(&caller));
+    let timeout = async {
+        caller.timed_out.notified().await;
+        Err(Error::unknown("no majority confirmed the outcome of this blocking command in time"))
+    };
+    let execution = execute(&env, &mut *session, &work, limits);
+    let result = unless_gone(&mut answer, quorate_api::versioned::first(execution, timeout)).await;
+    let reply = result.as_ref().and_then(|result| result.as_ref().ok()).cloned();
+    drop(result.map(|result| answer.send(result)));
+    caller.settle(&env, &mut *session, reply).await;
+}
+
 /// Tries until there is an answer, another attempt can't help, or the time is over.
-async fn execute(env: &Env, api: &dyn Api, work: &Work, limits: Limits) -> Result<Reply, Error> {
+async fn execute(
+    env: &Env,
+    session: &mut dyn Session,
+    work: &Work,
+    limits: Limits,
+) -> Result<Reply, Error> {
     let deadline = env.clock.now() + limits.patience;
     let last_start = limits.last_start(deadline);
     let mut pause = PAUSE_MIN;
     let mut doubt = None;
     loop {
-        let error = match attempt(env, api, work, deadline).await {
+        let error = match attempt(env, session, work, deadline).await {
             Some(Ok(reply)) => return Ok(reply),
             Some(Err(error)) => error,
             None if work.is_write() => {
@@ -303,8 +338,12 @@ async fn execute(env: &Env, api: &dyn Api, work: &Work, limits: Limits) -> Resul
 }
 
 /// One attempt; `None` when the time is over first.
-async fn attempt(env: &Env, api: &dyn Api, work: &Work, deadline: Mono) -> Option<Answer> {
-    let mut session = api.open();
+async fn attempt(
+    env: &Env,
+    session: &mut dyn Session,
+    work: &Work,
+    deadline: Mono,
+) -> Option<Answer> {
     match work {
         Work::Call(call) => session.submit(call.as_call()),
         Work::Transact(multi) => session.transact(multi.clone()),

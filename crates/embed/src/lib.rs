@@ -57,6 +57,7 @@ mod builder;
 mod busy_threshold;
 mod channels;
 mod collections;
+mod delivery;
 mod end;
 pub mod env;
 mod errand;

@@ -16,6 +16,7 @@ use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::audit::Sender;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
+use quorate_api::delivery::Recipient;
 use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT, Tracker, TrackingFigures};
 use quorate_api::versioned::watch::WatchStream;
@@ -400,6 +401,12 @@ impl Session for Early {
     fn resume(&mut self) {
         if let Some(session) = &mut self.session {
             session.resume();
+        }
+    }
+
+    fn set_recipient(&mut self, recipient: Arc<dyn Recipient>) {
+        if let Some(session) = self.session() {
+            session.set_recipient(recipient);
         }
     }
 

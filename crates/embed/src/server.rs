@@ -165,6 +165,9 @@ impl std::fmt::Debug for Server {
 
 /// How long connections may take to finish what they have begun.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
+/// How long a shutdown then waits for the return of elements that those connections did not
+/// deliver.
+const RECLAIM_TIME: Duration = Duration::from_secs(2);
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
 /// HTTP requests that wait for their Redis connection to be served.
@@ -470,8 +473,20 @@ impl Server {
     }
 
     async fn wait_for_connections(&self) {
-        let deadline = self.env.clock.now() + DRAIN_TIME;
-        let open = || self.resp.stats().connections + self.http.open.get();
+        let of_redis = || self.resp.stats().connections + self.resp.reclaiming();
+        self.wait_for_none(DRAIN_TIME, || of_redis() + self.http.open.get()).await;
+        self.resp.disconnect_all();
+        self.wait_for_none(RECLAIM_TIME, of_redis).await;
+        if let clients @ 1.. = self.resp.reclaiming() {
+            tracing::warn!(
+                clients,
+                "elements popped for disconnected clients may not have returned"
+            );
+        }
+    }
+
+    async fn wait_for_none(&self, timeout: Duration, open: impl Fn() -> usize) {
+        let deadline = self.env.clock.now() + timeout;
         while open() > 0 && self.env.clock.now() < deadline {
             self.env.clock.sleep(DRAIN_PAUSE).await;
         }

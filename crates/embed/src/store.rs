@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::command::{self, Flags};
+use quorate_api::delivery::{Pop, consumes};
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
+use crate::delivery::Caller;
 use crate::end::Ending;
 use crate::errand::{Request, Requests, Work};
 use crate::error::Error;
@@ -227,7 +229,17 @@ impl Store {
 
     pub(crate) async fn execute(&self, work: Work) -> Result<Reply, Error> {
         let timeout = self.options.timeout;
-        let reply = self.ask(|answer| Request::Execute(work, timeout, answer)).await??;
+        let reply = match &work {
+            Work::Call(call) if consumes(&call.as_call()) => {
+                let (caller, receipt) =
+                    Caller::new(Pop::of(call.db, call.spec, call.args.as_args()));
+                let reply =
+                    self.ask(|answer| Request::Consume(work, caller, timeout, answer)).await;
+                receipt.confirm();
+                reply
+            }
+            _ => self.ask(|answer| Request::Execute(work, timeout, answer)).await,
+        }??;
         match reply {
             Reply::Error(error) => Err(Error::Rejected(error)),
             reply => Ok(reply),

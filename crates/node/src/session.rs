@@ -2,11 +2,13 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
@@ -100,6 +102,10 @@ impl Session for NodeSession {
 
     fn may_be_served(&self) -> bool {
         self.driver.borrow().replica.may_be_served(&self.pipeline)
+    }
+
+    fn set_recipient(&mut self, recipient: Arc<dyn Recipient>) {
+        self.pipeline.set_recipient(recipient);
     }
 
     fn cut_short(&mut self) {

@@ -334,6 +334,7 @@ impl Replica {
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);
+            self.tickets.queue.record_commit_time(now.since(since));
             self.writes.expect_more(answers, since, now);
         }
     }

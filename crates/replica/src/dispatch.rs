@@ -2,6 +2,7 @@
 //! queue of held commands.
 
 use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
+use quorate_api::delivery::{consumes, is_return};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -9,6 +10,7 @@ use quorate_api::limits::{
 use quorate_api::{
     Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
+use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -60,6 +62,10 @@ impl Replica {
         if quorate_api::scope::may_refuse(call.spec) {
             self.judge_slots(pipeline, call);
         }
+        if call.spec.flags.has(Flags::BLOCKING | Flags::INTERNAL) && !self.admit_pop(pipeline, call)
+        {
+            return;
+        }
         let kind = if call.spec.asked_for(call.args).is_write() {
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
@@ -86,6 +92,24 @@ impl Replica {
         self.take_in(pipeline, kind, 1, |out| {
             encode(out, &mark, name, |out| entry::put_command(out, call));
         });
+    }
+
+    /// Exempts a blocking pop or the return of an element from the ordinary write timeout. Returns
+    /// false only if a planted bug has swallowed the command.
+    #[inline(never)]
+    fn admit_pop(&mut self, pipeline: &Pipeline, call: &Call<'_>) -> bool {
+        let returns = is_return(call.spec.id);
+        if returns && planted::is(Planted::ElementNotReturned) {
+            pipeline.refuse(Ok(Reply::Ok));
+            return false;
+        }
+        if returns && planted::is(Planted::ElementReturnedTwice) {
+            self.writes.push_unawaited(&self.local, |out| entry::put_command(out, call));
+        }
+        if (returns || consumes(call)) && !planted::is(Planted::PopTimesOutEarly) {
+            pipeline.expect_pop(returns);
+        }
+        true
     }
 
     /// Takes a transaction in. A transaction of reads that watches nothing goes behind the barrier.

@@ -3,9 +3,11 @@
 //!
 //! An entry whose effects follow from its arguments is proposed immediately. Any other entry first
 //! gets a [`trial`] execution, which may end the entry before any of its parts. The remaining parts
-//! go into a later entry.
+//! go into a later entry. An entry that pops for blocked clients remains a [`draft`] until those
+//! clients are confirmed.
 
 pub(crate) mod carried;
+pub(crate) mod draft;
 pub(crate) mod free_space;
 pub(crate) mod trial;
 pub(crate) mod trying;
@@ -15,9 +17,9 @@ use std::task::Context;
 
 use quorate_api::Error;
 use quorate_consensus::ProposeError;
-use quorate_consensus::planted::{self, Planted};
 
 use self::carried::{CARRIED_FORMAT, Carried};
+use self::draft::Source;
 use self::free_space::{Bounds, FreeSpace};
 use self::trial::{Blocked, Made, Served};
 use self::trying::{Outcome, Plan};
@@ -48,6 +50,9 @@ impl Replica {
     }
 
     fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        if self.draft.is_some() {
+            return Ok(self.poll_draft(cx));
+        }
         if self.keyspace().eviction_policy().evicts()
             && let Some(has_proposed) = self.evict_for_batch()
         {
@@ -159,30 +164,35 @@ impl Replica {
         let taken = batches.unwrap_or_default().behind(attempts);
         match foreseen {
             Some((carried, bounds)) if !has_trial => {
-                self.propose_untried(taken, &carried, bounds, cleans);
+                Ok(self.propose_untried(taken, carried, bounds, cleans))
             }
             foreseen => {
                 let known = foreseen.filter(|(carried, _)| carried.is_empty()).map(|it| it.1);
-                return self.try_out(taken, space, known, has_clients);
+                self.try_out(taken, space, known, has_clients)
             }
         }
-        Ok(true)
     }
 
     fn propose_untried(
         &mut self,
         mut taken: Taken,
-        carried: &Carried,
+        carried: Carried,
         bounds: Bounds,
         cleans: bool,
-    ) {
-        let mut entry = taken.encode_for_good(carried.work.cost);
+    ) -> bool {
+        if taken.attempts.is_empty() && carried.tickets.is_empty() {
+            let mut entry = taken.encode_for_good(carried.work.cost);
+            self.seal(&mut entry);
+            self.tickets.queue.has_left_clients = false;
+            self.propose_taken(taken, Made { entry, bounds, ..Made::default() }, cleans);
+            return true;
+        }
+        let mut entry = taken.encode(carried.work.cost);
         self.seal(&mut entry);
-        let queue = &mut self.tickets.queue;
-        queue.has_left_clients = false;
-        queue.carry(&carried.tickets, &mut taken.attempts);
-        let made = Made { entry: carried.put_into(entry), bounds, ..Made::default() };
-        self.propose_taken(taken, made, cleans);
+        let entry = carried.put_into(entry);
+        let served = Served { carried: carried.tickets, ..Served::default() };
+        let made = Made { entry, bounds, served, ..Made::default() };
+        self.submit_draft(taken, made, Source::Arguments { cleans })
     }
 
     /// Begins the trial of what was taken. `has_clients`: it may serve blocked clients.
@@ -209,42 +219,22 @@ impl Replica {
         tried.map_or(Ok(true), |outcome| self.end_trial(outcome))
     }
 
-    /// Proposes the entry that a trial has made, or puts its batches back and returns false. The
-    /// entry may be larger than the trial's input: if the log is busy making space for it, the
-    /// trial is repeated.
+    /// Submits the entry that a trial has made, or puts its batches back and returns false.
     pub(crate) fn end_trial(&mut self, outcome: Outcome) -> Result<bool, Stop> {
-        let Outcome { mut taken, made, is_killed } = outcome;
-        let (queue, group) = (&mut self.tickets.queue, self.local.group());
-        let mut is_accepted = |made: &Made| {
-            queue.still_wants(&taken.attempts)
-                && group.is_some_and(|group| {
-                    // A full disk may stay full, so propose anyway: that fails, and refuses the
-                    // clients.
-                    matches!(group.accepts(made.entry.len()), Ok(()) | Err(ProposeError::Full))
-                })
-                && queue.may_carry(&made.served.carried)
-        };
-        let made = match made {
-            Ok(Some(made)) if is_accepted(&made) => made,
-            made => {
-                self.give_back(taken, is_killed);
-                return made.map(|_| false).map_err(|error| Stop(error.to_string()));
-            }
-        };
-        if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
-            self.writes.give_back_after(&mut taken, kept, self.local.now());
+        let Outcome { taken, made, is_killed } = outcome;
+        if let Ok(Some(made)) = made {
+            return Ok(self.submit_draft(taken, made, Source::Trial { is_killed }));
         }
-        let Served { carried, has_left, unfit, has_refused } = &made.served;
-        queue.carry(carried, &mut taken.attempts);
-        queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
-        queue.gives_way = *has_refused;
-        unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
-        self.propose_taken(taken, made, false);
-        Ok(true)
+        self.give_back(taken, is_killed);
+        made.map(|_| false).map_err(|error| Stop(error.to_string()))
     }
 
-    /// Abandons the running trial, because this node has lost its lead or is stopping.
+    /// Abandons the running trial or the draft, because this node has lost leadership or is
+    /// stopping.
     pub(crate) fn give_up_trial(&mut self) {
+        if let Some(draft) = self.draft.take() {
+            self.discard_draft(draft);
+        }
         if let Some(Outcome { taken, is_killed, .. }) = self.scripts.give_up() {
             self.give_back(taken, is_killed);
         }
@@ -316,8 +306,17 @@ impl Replica {
         let Some(group) = &mut on.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
-                let proposed =
-                    Proposed { index, term, waiters, placed, answers, messages, bounds, since };
+                let proposed = Proposed {
+                    index,
+                    term,
+                    waiters,
+                    placed,
+                    answers,
+                    messages,
+                    bounds,
+                    since,
+                    has_timed_out: false,
+                };
                 writes.proposed.push_back(proposed);
             }
             Err(error) => {

@@ -38,6 +38,7 @@ use crate::lanes::Lanes;
 use crate::links::Links;
 use crate::listeners::Listeners;
 use crate::local::{Leavers, Local};
+use crate::propose::draft::Draft;
 use crate::propose::free_space::DataLimit;
 use crate::read::reads::Reads;
 use crate::scripts::Scripts;
@@ -66,6 +67,8 @@ pub struct Replica {
     pub(crate) scripts: Scripts,
     pub(crate) staging: Staging,
     pub(crate) tickets: Tickets,
+    /// The next entry, while the leader waits for its blocked clients to be confirmed.
+    pub(crate) draft: Option<Draft>,
     pub(crate) cleanup: CleanupPace,
     pub(crate) freeing: Allowance,
     pub(crate) defragmentation: Defragmentation,
@@ -198,6 +201,7 @@ impl Replica {
         };
         Self {
             writes: Writes::default(),
+            draft: None,
             reads: Reads::default(),
             apply_queue: ApplyQueue::new(local.settings.share),
             scripts: Scripts::default(),
@@ -251,6 +255,7 @@ impl Replica {
     /// True when no client waits for a write or is blocked.
     pub fn is_idle(&self) -> bool {
         !self.writes.has_any()
+            && self.draft.is_none()
             && self.writes.proposed.is_empty()
             && !self.writes.any_sent(|_| true)
             && self.tickets.clients.is_empty()

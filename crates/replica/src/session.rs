@@ -7,6 +7,7 @@
 //! writes finish. Likewise, a write is held until earlier reads finish.
 
 mod executed;
+mod pops;
 mod read_order;
 mod senders;
 
@@ -24,6 +25,7 @@ pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::Executed;
 pub(crate) use self::executed::Stopwatch;
+use self::pops::Pops;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
 use self::senders::Senders;
@@ -186,6 +188,7 @@ struct State {
     consistency: Option<Consistency>,
     /// The tickets of its blocked commands.
     tickets: Vec<u64>,
+    pops: Pops,
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,

@@ -37,6 +37,7 @@ impl Replica {
         writes.expire(on, self.scripts.is_trying());
         self.reads.on_tick(on);
         self.tickets.pass_over_silent(on);
+        self.tickets.expire_probes(on);
         if self.tickets.queue.awaits_idle() {
             let now_ms = on.now_ms();
             self.tickets.queue.check_idle(on.keyspace(), now_ms);

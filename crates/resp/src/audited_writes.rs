@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::{Audit, OpenRecord, Outcome, Record, Sender};
+use quorate_api::delivery::Recipient;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, Transaction};
 
@@ -126,6 +127,10 @@ impl Session for AuditedSession {
 
     fn resume(&mut self) {
         self.node.resume();
+    }
+
+    fn set_recipient(&mut self, recipient: Arc<dyn Recipient>) {
+        self.node.set_recipient(recipient);
     }
 
     fn cut_short(&mut self) {

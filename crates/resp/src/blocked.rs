@@ -200,6 +200,7 @@ impl Session {
     pub(crate) fn end_waiting(&mut self, of: Counted, due: Due, answer: Answer) {
         self.meter.answered(of);
         let ended = if let Blocked::Waiting { ended, .. } = self.blocked { ended } else { None };
+        let popped = self.delivery.take_popped(&answer);
         match answer {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
             // get an error. After a broken connection they reconnect, and know that an element may
@@ -214,7 +215,16 @@ impl Session {
             Ok(Reply::NilArray) if ended == Some(Unblocked::Close) => self.ending = true,
             Ok(Reply::NilArray) if ended == Some(Unblocked::Error) => self.tell_unblocked(),
             answer if self.muted => self.deliver(of, answer, due),
-            answer => self.send_shaped(of, answer, due),
+            answer => {
+                let was_ending = std::mem::take(&mut self.ending);
+                self.send_shaped(of, answer, due);
+                // A reply that exceeds the output limit is replaced with a fatal error.
+                let is_replaced = self.ending;
+                self.ending |= was_ending;
+                if let Some(popped) = popped {
+                    self.track_reply(popped, is_replaced);
+                }
+            }
         }
     }
 

@@ -137,7 +137,10 @@ impl Connection {
 
     #[inline]
     fn must_move(&mut self) -> bool {
-        self.server.is_sharded.get() && !self.is_done() && self.session.is_ready_to_move()
+        self.server.is_sharded.get()
+            && !self.is_done()
+            && self.session.delivery.is_idle()
+            && self.session.is_ready_to_move()
     }
 
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -174,9 +177,9 @@ impl Connection {
         let has_said_much = self.session.has_said_much();
         self.session.renew_limits();
         self.finish_turn(&budget);
-        let was_full = self.session.replies.is_full();
+        let was_paused = self.is_paused_by_output();
         let before = self.session.replies.unsent_bytes();
-        let sent = match self.session.replies.poll_send(cx, &mut self.stream) {
+        let sent = match self.session.poll_send(cx, &mut self.stream) {
             Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
             Poll::Ready(Ok(())) => true,
             Poll::Pending => false,
@@ -199,11 +202,21 @@ impl Connection {
         if budget.is_spent()
             || has_said_much
             || (sent && may_have_more)
-            || (was_full && !self.session.replies.is_full())
+            || (was_paused && !self.is_paused_by_output())
         {
             self.server.env.tasks.wake_later(cx.waker());
         }
         Poll::Pending
+    }
+
+    /// Returns whether the connection must write before it can process more of its input.
+    #[inline]
+    fn is_paused_by_output(&self) -> bool {
+        self.session.replies.is_full()
+            || (self.session.delivery.holds_commands()
+                && (self.is_at_end
+                    || self.session.profile.is_dismissed()
+                    || !self.input.unread().is_empty()))
     }
 
     /// Moves messages and invalidations to the output. True if there may be more for it once the
@@ -313,6 +326,9 @@ impl Connection {
             self.session.profile.input_bytes.set(unread.len());
             // Invariant: the decoder's spans lie within what it was given.
             let Some(args) = args else { break };
+            if self.session.replies.output.has_popped() {
+                self.session.finalize_pops_before(args);
+            }
             if self.session.execute(args) == Flow::Done {
                 self.input.consume(length);
             }

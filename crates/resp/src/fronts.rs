@@ -33,8 +33,6 @@ use crate::{audited_writes, stats};
 
 /// How often a front thread adds its counters to the node's statistics.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a killed connection waits for its shard to cancel a blocked command.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The part of [`quorate_api::Api`] that is available on a front thread.
 pub trait FrontApi {
@@ -166,16 +164,7 @@ async fn serve(server: Rc<Server>, (detached, main_thread): Arrival) {
     if end == End::Moving {
         // The send fails only if the node has stopped, and then closes the connection.
         drop(main_thread.send(connection.detach().0));
-    } else if connection.session.profile.is_killed() && connection.session.waits_for_element() {
-        // CLIENT KILL replies when this task ends. The shard must have cancelled the blocked
-        // command by then, or a push through another thread could overtake the cancellation.
-        let node = &mut connection.session.node;
-        node.cut_short();
-        let cancellation = async {
-            while node.outstanding() > 0 {
-                drop(poll_fn(|cx| node.poll_answer(cx)).await);
-            }
-        };
-        first(cancellation, server.env.clock.sleep(CANCEL_TIMEOUT)).await;
+    } else {
+        connection.session.close();
     }
 }

@@ -32,6 +32,14 @@ enum Level {
 }
 
 impl Level {
+    fn has_next(&self) -> bool {
+        match self {
+            Self::Items(items) => items.len() > 0,
+            Self::Pairs(pairs, value) => pairs.len() > 0 || value.is_some(),
+            Self::Lists(pairs) => pairs.len() > 0,
+        }
+    }
+
     fn next(&mut self) -> Option<Reply> {
         match self {
             Self::Items(items) => items.next(),
@@ -109,7 +117,8 @@ impl LargeReply {
                 None => drop(self.levels.pop()),
             }
         }
-        true
+        // This must be exact: a popped element returns to its key while its reply counts as unsent.
+        self.string.is_some() || self.levels.iter().any(|(level, _)| level.has_next())
     }
 
     fn begin(&mut self, out: &mut Vec<u8>, reply: Reply) {

@@ -19,6 +19,7 @@ mod commands;
 mod confirmation;
 mod connection;
 pub mod decode;
+mod delivery;
 mod denials;
 mod diagnostics;
 pub mod documentation;

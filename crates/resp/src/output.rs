@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use quorate_api::delivery::Popped;
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_env::Stream;
 use tokio::io::AsyncWrite;
@@ -37,6 +38,9 @@ enum Piece {
     Shared(Bytes),
     /// A reply that is encoded when its turn comes, and about how many bytes of it are left.
     Large(Box<LargeReply>, usize),
+    /// Marks the end of the reply that contains these elements. While the marker is queued, the
+    /// client cannot have received the whole reply.
+    Popped(Box<Popped>),
 }
 
 impl Piece {
@@ -45,7 +49,7 @@ impl Piece {
         match self {
             Self::Own(bytes) => bytes,
             Self::Shared(bytes) => bytes,
-            Self::Large(..) => &[],
+            Self::Large(..) | Self::Popped(_) => &[],
         }
     }
 
@@ -57,6 +61,7 @@ impl Piece {
         match self {
             Self::Own(bytes) => bytes.capacity(),
             Self::Shared(_) => 0,
+            Self::Popped(_) => size_of::<Popped>(),
             Self::Large(_, left) => *left,
         }
     }
@@ -65,11 +70,7 @@ impl Piece {
 impl Drop for Output {
     /// Frees a large reply whose client has disconnected.
     fn drop(&mut self) {
-        for piece in self.full.drain(..) {
-            if let Piece::Large(reply, _) = piece {
-                self.server.free(reply);
-            }
-        }
+        self.discard();
     }
 }
 
@@ -86,6 +87,8 @@ pub(crate) struct Output {
     last: Vec<u8>,
     /// Bytes of the first piece that have been sent.
     sent: usize,
+    /// The number of [`Piece::Popped`] markers.
+    markers: usize,
 }
 
 /// The [`Output`] of a connection that is moving to another thread.
@@ -104,6 +107,7 @@ impl Output {
             full_capacity: 0,
             last: Vec::new(),
             sent: 0,
+            markers: 0,
         }
     }
 
@@ -116,7 +120,8 @@ impl Output {
         let DetachedOutput { full, last, sent } = detached;
         let full_bytes = full.iter().map(Piece::len).sum();
         let full_capacity = full.iter().map(Piece::capacity).sum();
-        Self { server, full, full_bytes, full_capacity, last, sent }
+        let markers = full.iter().filter(|piece| matches!(piece, Piece::Popped(_))).count();
+        Self { server, full, full_bytes, full_capacity, last, sent, markers }
     }
 
     /// Bytes that have not been sent.
@@ -174,6 +179,46 @@ impl Output {
         self.add_piece(Piece::Large(Box::new(reply), bytes));
     }
 
+    /// Records that the reply which was just appended contains the `popped` elements.
+    pub(crate) fn mark_popped(&mut self, popped: Popped) {
+        if self.full.is_empty() {
+            // The reply is normally sent in this turn, so keep its buffer reusable.
+            let reply = std::mem::take(&mut self.last);
+            self.add_piece(Piece::Own(reply));
+        } else {
+            self.begin_piece();
+        }
+        self.add_piece(Piece::Popped(Box::new(popped)));
+        self.markers += 1;
+    }
+
+    /// Returns whether the output contains a popped element that could still be returned.
+    #[inline]
+    pub(crate) fn has_popped(&self) -> bool {
+        self.markers > 0
+    }
+
+    /// Treats all popped elements in the output as delivered.
+    pub(crate) fn forget_popped(&mut self) {
+        self.full.retain(|piece| !matches!(piece, Piece::Popped(_)));
+        self.full_capacity -= std::mem::take(&mut self.markers) * size_of::<Popped>();
+    }
+
+    /// Discards the output, and returns the elements whose replies were not completely written.
+    pub(crate) fn discard(&mut self) -> Vec<Popped> {
+        let mut unsent = Vec::new();
+        for piece in self.full.drain(..) {
+            match piece {
+                Piece::Large(reply, _) => self.server.free(reply),
+                Piece::Popped(popped) => unsent.push(*popped),
+                Piece::Own(_) | Piece::Shared(_) => {}
+            }
+        }
+        self.last.clear();
+        (self.full_bytes, self.full_capacity, self.sent, self.markers) = (0, 0, 0, 0);
+        unsent
+    }
+
     /// Encodes the next part of a large reply; returns what that counts in a turn, or 0 if the
     /// first piece is something else.
     fn encode_next(&mut self) -> usize {
@@ -209,19 +254,29 @@ impl Output {
         cx: &mut Context<'_>,
         stream: &mut Box<dyn Stream>,
     ) -> Poll<io::Result<()>> {
-        let sent = self.poll_write(cx, stream);
+        let sent = self.poll_write::<false>(cx, stream);
         if sent.is_pending() {
             self.forget_sent();
         }
         sent
     }
 
-    fn poll_write(
+    /// Sends only the next byte.
+    pub(crate) fn poll_send_byte(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut Box<dyn Stream>,
+    ) -> Poll<io::Result<()>> {
+        self.poll_write::<true>(cx, stream)
+    }
+
+    fn poll_write<const ONE_BYTE: bool>(
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut Box<dyn Stream>,
     ) -> Poll<io::Result<()>> {
         let mut encoded = 0;
+        let mut has_written = false;
         loop {
             // What is encoded is sent in the same turn.
             if encoded >= TURN_BYTES_MAX && matches!(self.full.front(), Some(Piece::Large(..))) {
@@ -236,6 +291,10 @@ impl Output {
                 }
                 break;
             };
+            if ONE_BYTE && std::mem::replace(&mut has_written, true) {
+                return Poll::Ready(Ok(()));
+            }
+            let unsent = if ONE_BYTE { unsent.split_at(1).0 } else { unsent };
             let count = ready!(Pin::new(&mut *stream).poll_write(cx, unsent))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
@@ -258,6 +317,7 @@ impl Output {
         };
         self.full_bytes -= piece.len();
         self.full_capacity -= piece.capacity();
+        self.markers -= usize::from(matches!(piece, Piece::Popped(_)));
         if let Piece::Own(piece) = piece {
             self.server.give_buffer(piece);
         }
@@ -270,7 +330,7 @@ impl Output {
             // Other subscribers may still need it.
             Some(Piece::Shared(_)) => return,
             // Nothing of it is encoded.
-            Some(Piece::Large(..)) => return,
+            Some(Piece::Large(..) | Piece::Popped(_)) => return,
             Some(Piece::Own(piece)) => piece,
             None => &mut self.last,
         };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_api::audit::Actor;
 use quorate_api::{Consistency, Reply, Spec, TopicCounts};
 use quorate_env::Mono;
+use quorate_env::peer::PeerWatch;
 use tokio::sync::watch;
 
 use crate::atomic::{Atomic, AtomicTime};
@@ -75,6 +76,8 @@ pub(crate) struct Profile {
     pub(crate) output_bytes: Atomic<usize>,
     /// Since when its client has read none of its replies.
     pub(crate) stalled: AtomicTime,
+    /// Reveals a disconnection to other threads. Set by the client's first blocking pop.
+    pub(crate) socket: OnceLock<PeerWatch>,
     killed: Atomic<bool>,
     dismissed: Atomic<bool>,
     waker: Mutex<Option<Waker>>,

@@ -131,7 +131,7 @@ pub(crate) struct Replies {
     pub(crate) taken: u64,
     /// Bytes in slots.
     slot_bytes: usize,
-    output: Output,
+    pub(crate) output: Output,
     /// The client reads nothing while it writes.
     is_deaf: bool,
     /// An error ends the connection: the client does not know, and may go on writing.

@@ -55,6 +55,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
         node.resume();
         connection = Connection::attach(Rc::clone(&server), *returned, node);
     }
+    connection.session.close();
 }
 
 /// Serves the connection inside of the process over which an HTTP request runs its commands. It
@@ -68,6 +69,7 @@ pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: C
     session.set_protocol(Protocol::Resp3);
     session.log_in_caller(caller);
     poll_fn(|cx| connection.poll(cx)).await;
+    connection.session.close();
 }
 
 /// Tells a client that there are too many connections, and closes.

@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     held_bytes: AtomicUsize,
     pub(crate) unread: Unread,
     pub(crate) worker: Worker,
+    /// The number of closed connections whose popped elements are still being returned.
+    pub(crate) reclaiming: AtomicUsize,
     pub(crate) controls: watch::Sender<Controls>,
     /// The counters that front threads have reported and the main thread has not collected yet.
     pub(crate) front_counters: Mutex<Counters>,

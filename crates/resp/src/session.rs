@@ -23,6 +23,7 @@ use crate::calls::{Counted, Meter};
 use crate::commands::sync::state::SyncOptions;
 use crate::confirmation::unconfirmed::Unconfirmed;
 use crate::decode::Trust;
+use crate::delivery::Delivery;
 use crate::diagnostics::monitors::Feed;
 use crate::diagnostics::unanswered::Unanswered;
 use crate::encode::Protocol;
@@ -68,7 +69,7 @@ pub(crate) struct Session {
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: Replies,
     /// The next answer, while the worker has it.
-    preparing: Option<Job<offloading::Measured>>,
+    pub(crate) preparing: Option<Job<offloading::Measured>>,
     /// The size of the answer that is being delivered, if the worker has measured it.
     measured_bytes: Option<usize>,
     /// What was translated in this turn.
@@ -106,6 +107,7 @@ pub(crate) struct Session {
     pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
     pub(crate) blocked: Blocked,
+    pub(crate) delivery: Delivery,
     /// No more commands; what is answered is sent, then the connection is closed.
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
@@ -148,6 +150,7 @@ impl Session {
             consistency: None,
             sync_options: SyncOptions::default(),
             blocked: Blocked::No,
+            delivery: Delivery::default(),
             ending: false,
             idle_alarm: None,
             placement: Placement::default(),
@@ -165,6 +168,7 @@ impl Session {
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.blocked, Blocked::No)
             && !self.ending
+            && !self.delivery.holds_commands()
             && !self.replies.is_full()
             && !self.has_said_much()
     }

@@ -44,6 +44,10 @@ const RARE: &[Planted] = &[
 const ELSEWHERE: &[Planted] = &[
     Planted::Misroutes,
     Planted::TicketsHandedInEarly,
+    Planted::PopsUnconfirmed,
+    Planted::PopTimesOutEarly,
+    Planted::ElementNotReturned,
+    Planted::ElementReturnedTwice,
     Planted::NoBudget,
     Planted::SnapshotKeepsCaches,
     Planted::CutOffKeepsCaches,

@@ -352,6 +352,8 @@ pub enum CommandId {
     Bzpopmax = 321,
     /// BZMPOP.
     Bzmpop = 322,
+    /// ZSET.RETURN.
+    ZsetReturn = 323,
     /// SADD.
     Sadd = 336,
     /// SREM.
@@ -430,6 +432,10 @@ pub enum CommandId {
     Brpoplpush = 388,
     /// BLMPOP.
     Blmpop = 389,
+    /// LIST.RETURN.
+    ListReturn = 390,
+    /// LIST.UNMOVE.
+    ListUnmove = 391,
     /// XADD.
     Xadd = 400,
     /// XLEN.
@@ -466,6 +472,8 @@ pub enum CommandId {
     Xackdel = 416,
     /// XNACK.
     Xnack = 417,
+    /// STREAM.RETURN.
+    StreamReturn = 418,
     /// EVAL.
     Eval = 460,
     /// EVALSHA.

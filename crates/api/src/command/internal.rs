@@ -358,6 +358,49 @@ pub(super) const COMMANDS: &[Spec] = &[
         .read()
         .flags(Flags::INTERNAL)
         .doc("0.5.0", "O(N) where N is the number of prefixes.", "Returns the cache list.", ""),
+    // The next four commands undo a pop whose reply was never delivered. They may use the memory
+    // reserve, because a producer may already have filled the space that the pop freed.
+    Spec::data(Id::ListReturn, "LIST.RETURN", -4, Family::List, Format(6), Cost::ByArguments)
+        .grow()
+        .drains()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW insert"])
+        .flags(Flags::INTERNAL)
+        .doc("0.6.0", "O(N)", "Pushes popped elements back.", "key <LEFT | RIGHT> element ..."),
+    Spec::data(Id::ListUnmove, "LIST.UNMOVE", 6, Family::List, Format(6), Cost::ByElements)
+        .grow()
+        .drains()
+        .keys(1, 2, 1)
+        .uses(&["RW insert", "RW delete"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.6.0",
+            "O(N)",
+            "Moves an element back to the source of an LMOVE, if it is still in the destination.",
+            "source destination <LEFT | RIGHT> <LEFT | RIGHT> element",
+        ),
+    Spec::data(Id::ZsetReturn, "ZSET.RETURN", -5, Family::SortedSet, Format(6), Cost::ByArguments)
+        .grow()
+        .drains()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW insert"])
+        .flags(Flags::INTERNAL)
+        .doc("0.6.0", "O(N log M)", "Adds popped members back.", "key NX score member ..."),
+    Spec::data(Id::StreamReturn, "STREAM.RETURN", 8, Family::Stream, Format(6), Cost::ByElements)
+        .grow()
+        .drains()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.6.0",
+            "O(N)",
+            "Makes a group's latest entries new again, unless a consumer has received them since.",
+            "key first last count group consumer <ACK | NOACK>",
+        ),
     Spec::data(Id::Evict, "EVICT", -3, Family::Internal, Format(3), Cost::ByArguments)
         .write()
         .keys(2, -1, 1)

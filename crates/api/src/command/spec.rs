@@ -658,7 +658,7 @@ fn counted_keys(args: Args<'_>, at: usize, each: usize) -> Range<usize> {
 /// The positions of the options of XREAD and XREADGROUP, in any order, up to STREAMS. Their
 /// arguments are skipped, because a group or consumer named like an option would otherwise make
 /// this report other keys than those that are read.
-fn stream_options(args: Args<'_>) -> impl Iterator<Item = usize> {
+pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = usize> {
     let mut next = Some(1);
     std::iter::from_fn(move || {
         let at = next?;

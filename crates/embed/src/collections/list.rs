@@ -69,9 +69,9 @@ impl Store {
     /// Returns `(key, element)`, or `None` when `timeout` expires. Without a timeout, the method
     /// waits indefinitely, regardless of [`Store::timeout`].
     ///
-    /// This method is not cancel-safe, and does not get an automatic idempotency key. An element
-    /// can therefore be lost if you drop the future or receive [`Error::Unknown`]. If you set
-    /// [`Store::idempotency_key`], the method returns without waiting.
+    /// If you drop the future, or the call fails because no majority responds, the node pushes an
+    /// element that it has already removed back to the list. The element is lost only if the node
+    /// stops first. If you set [`Store::idempotency_key`], the method returns without waiting.
     ///
     /// # Errors
     /// Returns [`Error::Rejected`] if a key holds another type. Returns [`Error::Invalid`] if

@@ -65,6 +65,22 @@ fn a_blocking_pop_waits_for_an_element_but_not_with_a_zero_timeout() {
 }
 
 #[test]
+fn an_element_returns_if_the_future_of_its_pop_is_dropped() {
+    run(async {
+        let node = alone().await;
+        let store = node.store();
+        let mut dropped = store.blpop(["l"], None).boxed();
+        assert!(dropped.as_mut().now_or_never().is_none());
+        assert_eq!(store.blpop(["empty"], Some(Duration::ZERO)).await, Ok(None));
+        store.rpush("l", ["a"]).await.unwrap();
+        assert_eq!(store.llen("l").await, Ok(0));
+        drop(dropped);
+        assert_eq!(store.blpop(["l"], Some(LONG)).await, Ok(Some((b("l"), b("a")))));
+        assert_eq!(store.blpop(["l"], Some(Duration::ZERO)).await, Ok(None));
+    });
+}
+
+#[test]
 fn set_methods_change_and_combine_sets() {
     let node = run(alone());
     let store = node.store().blocking();

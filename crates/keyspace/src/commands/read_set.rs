@@ -93,7 +93,9 @@ pub fn reads_elements(command: Id) -> bool {
     use Family as F;
     // No wildcard: the elements of a forgotten family would be read on the loop.
     match spec(command).family {
-        F::List => !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx),
+        F::List => {
+            !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx | Id::ListReturn)
+        }
         F::Search => command == Id::FtDropindex,
         F::Geo | F::Hash | F::Set | F::SortedSet | F::Stream | F::Versioned => true,
         F::String | F::Bitmap | F::Hyperloglog | F::Generic | F::Scripting | F::Internal => false,

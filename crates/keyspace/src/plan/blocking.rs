@@ -273,6 +273,88 @@ mod tests {
         }
     }
 
+    /// Executes a blocking pop, and returns the command lines that undo the pop.
+    fn pop(play: &mut Play, line: &str) -> Vec<String> {
+        let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
+        let pop = quorate_api::delivery::Pop::of(0, call.spec, call.args.as_args()).unwrap();
+        let popped = pop.popped(&play.run(line)).unwrap();
+        let line_of = |call: quorate_api::OwnedCall| {
+            Vec::from_iter(call.args.as_args().iter_from(0).map(String::from_utf8_lossy)).join(" ")
+        };
+        popped.return_commands().map(line_of).collect()
+    }
+
+    #[test]
+    fn returning_the_elements_of_any_blocking_pop_restores_its_keys() {
+        let mut play = Play::default();
+        for number in 0..600 {
+            play.run(&format!("RPUSH list {number}"));
+            play.run(&format!("ZADD set {} {number}", f64::from(number) / 3.0));
+        }
+        play.run("RPUSH other 0 x 599");
+        play.run("ZADD set -inf first inf last");
+        let reads = ["LRANGE list 0 -1", "LRANGE other 0 -1", "ZRANGE set 0 -1 WITHSCORES"];
+        let before = reads.map(|line| play.run(line));
+        for line in [
+            "BLPOP none list 0",
+            "BRPOP list 0",
+            "BLMPOP 0 2 none list left COUNT 3",
+            "BLMPOP 0 1 list RIGHT COUNT 1000",
+            "BLMOVE list other LEFT RIGHT 0",
+            "BLMOVE list list LEFT RIGHT 0",
+            "BRPOPLPUSH list other 0",
+            "BZPOPMIN none set 0",
+            "BZPOPMAX set 0",
+            "BZMPOP 0 1 set MAX COUNT 1000",
+        ] {
+            for inverse in pop(&mut play, line) {
+                play.run(&inverse);
+            }
+            assert_eq!(reads.map(|line| play.run(line)), before, "{line}");
+        }
+    }
+
+    #[test]
+    fn stream_entries_become_new_again_unless_a_consumer_has_read_since() {
+        for (option, meanwhile, new) in [
+            ("", "XLEN s", 3),
+            ("NOACK ", "XLEN s", 3),
+            ("", "XREADGROUP GROUP g other STREAMS s >", 0),
+            ("", "XREADGROUP GROUP g c COUNT 1 STREAMS s 0", 1),
+            ("", "XCLAIM s g other 0 2-0 JUSTID", 1),
+            ("", "XACK s g 1-0", 1),
+        ] {
+            let mut play = Play::default();
+            (1..=3).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));
+            play.run("XGROUP CREATE s g 0");
+            let line = format!("XREADGROUP GROUP g c COUNT 2 BLOCK 0 {option}STREAMS s >");
+            let inverse = pop(&mut play, &line).remove(0);
+            play.run(meanwhile);
+            play.run(&inverse);
+            let supply = play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), 9);
+            assert_eq!(supply, new, "{line}, then {meanwhile}");
+            let is_pending = play.run("XPENDING s g - + 9") != Reply::Array(Vec::new());
+            assert_eq!(is_pending, new != 3, "{line}, then {meanwhile}");
+        }
+    }
+
+    #[test]
+    fn a_return_neither_duplicates_an_element_nor_overrides_a_later_write() {
+        for (line, meanwhile, read, expected) in [
+            ("BRPOPLPUSH list other 0", "LPOP other", "LLEN list", Reply::Int(0)),
+            ("BRPOPLPUSH list other 0", "SET list text", "LLEN other", Reply::Int(1)),
+            ("BZPOPMIN set 0", "ZADD set 2 job", "ZSCORE set job", Reply::Double(2.0)),
+        ] {
+            let mut play = Play::default();
+            play.run("RPUSH list job");
+            play.run("ZADD set 1 job");
+            let inverse = pop(&mut play, line).remove(0);
+            play.run(meanwhile);
+            play.run(&inverse);
+            assert_eq!(play.run(read), expected, "{line}, then {meanwhile}");
+        }
+    }
+
     #[test]
     fn of_a_group_that_is_far_behind_many_are_served_at_a_time() {
         let mut play = Play::default();

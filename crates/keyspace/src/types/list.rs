@@ -38,6 +38,8 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         Id::Brpop => change::bpop(on, End::Right, args),
         Id::Blmove | Id::Brpoplpush => change::bmove(on, id, args),
         Id::Blmpop => change::bmpop(on, args),
+        Id::ListReturn => change::return_elements(on, args),
+        Id::ListUnmove => change::unmove(on, args),
         _ => return None,
     })
 }

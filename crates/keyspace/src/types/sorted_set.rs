@@ -37,6 +37,7 @@ use crate::types::dictionary::{Dictionary, Spread};
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zadd | Id::Zincrby => change::zadd(on, id, args),
+        Id::ZsetReturn => change::zadd(on, Id::Zadd, args),
         Id::Zrem => change::zrem(on, args),
         Id::Zremrangebyrank => change::zremrange(on, By::Rank, args),
         Id::Zremrangebyscore => change::zremrange(on, By::Score, args),

@@ -64,6 +64,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         Id::Xgroup => manage::xgroup(on, args),
         Id::Xreadgroup => deliver::xreadgroup(on, args),
         Id::Xack => deliver::xack(on, args),
+        Id::StreamReturn => deliver::return_entries(on, args),
         Id::Xdelex => references::xdelex(on, args),
         Id::Xackdel => references::xackdel(on, args),
         Id::Xnack => release::xnack(on, args),

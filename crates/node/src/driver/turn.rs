@@ -60,7 +60,7 @@ impl Driver {
             busy |= self.advance_until(until)?;
             busy |= self.replica.apply_queued()?;
             self.handle_effects()?;
-            busy |= self.replica.advance_tickets();
+            busy |= self.replica.advance_tickets(cx);
             busy |= self.replica.advance_users();
             busy |= self.replica.announce_commit();
             busy |= self.replica.serve_reads()?;

@@ -163,8 +163,8 @@ impl Replica {
     }
 
     /// Continues blocked commands that waited for an index. Call it after the entries of a turn.
-    pub fn advance_tickets(&mut self) -> bool {
-        !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local)
+    pub fn advance_tickets(&mut self, cx: &mut Context<'_>) -> bool {
+        !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local, cx)
     }
 
     /// Ends the script that keeps writes waiting; false: there is none.

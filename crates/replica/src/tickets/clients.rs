@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_api::delivery::{Presence, RemoteAnswer};
 use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
@@ -44,21 +45,48 @@ pub(super) enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     TimeOut,
-    /// It has gone.
-    Left,
+    Disconnected,
     /// The node is shutting down.
     Stopping,
     /// Another shard has its keys.
     Moved,
 }
 
-/// The end of a wait, to be confirmed by the leader.
+/// The state of a blocked command on its client's node.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | | the command is applied and finds nothing | `Unregistered` |
+/// | `Unregistered` | the node has applied the index in a leader's call | `Registered` |
+/// | `Unregistered` | the wait ends | answered by [`End`] |
+/// | `Registered` | a probe finds the client connected | `Registered` |
+/// | `Registered` | the wait ends, or a probe finds the client gone | `Withdrawing` |
+/// | `Registered` | the ticket's leader can make no further attempt | `Unregistered` |
+/// | `Withdrawing` | the ticket's leader can make no further attempt | answered by [`End`] |
+/// | `Withdrawing` | no leader responds in time | outcome unknown |
+/// | not `Unregistered` | an applied attempt finds something | answered with the result |
+/// | not `Unregistered` | a snapshot skips entries, or the node stops | outcome unknown |
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// No leader has the ticket, so nothing can be popped for the command.
+    Unregistered,
+    /// A leader has the ticket, and may attempt the command.
+    Registered,
+    /// The wait has ended, but an attempt may be in progress.
+    Withdrawing {
+        how: End,
+        since: Mono,
+        /// The index after which no attempt follows, once the leader has reported that index.
+        last_attempt: Option<Index>,
+    },
+}
+
+/// A leader's probe that this member has passed on to the router of the client's node.
 #[derive(Debug)]
-struct Ending {
-    how: End,
-    since: Mono,
-    /// No attempt is after this index.
-    confirmed: Option<Index>,
+pub(super) struct RemoteCheck {
+    pub(super) leader: NodeId,
+    pub(super) epoch: TicketEpoch,
+    pub(super) answer: RemoteAnswer,
 }
 
 #[derive(Debug)]
@@ -66,9 +94,7 @@ struct Client {
     waiter: Waiter,
     part: Vec<u8>,
     until: Option<Mono>,
-    /// The ticket was sent to a leader, so there may be attempts for it.
-    is_told: bool,
-    ending: Option<Ending>,
+    state: State,
     _load: SharedLoad,
 }
 
@@ -87,8 +113,9 @@ pub(crate) struct Clients {
     all: BTreeMap<u64, Client>,
     /// The deadline of each wait, with its ticket.
     deadlines: BTreeSet<(Mono, u64)>,
-    /// Waits that end when the leader confirms it.
-    ending: BTreeSet<u64>,
+    /// The tickets in the state `Withdrawing`.
+    withdrawing: BTreeSet<u64>,
+    pub(super) remote_checks: BTreeMap<u64, RemoteCheck>,
     pub(super) stage: Stage,
     /// Blocked reads of streams. They remove nothing, so they need no tickets.
     pub(crate) followers: Followers,
@@ -128,7 +155,7 @@ impl Clients {
         let _load = self.put(part.len(), keys);
         self.deadlines.extend(until.map(|until| (until, ticket)));
         let part = part.to_vec();
-        let client = Client { waiter, part, until, is_told: false, ending: None, _load };
+        let client = Client { waiter, part, until, state: State::Unregistered, _load };
         self.all.insert(ticket, client);
     }
 
@@ -137,7 +164,8 @@ impl Clients {
         if let Some(until) = client.until {
             self.deadlines.remove(&(until, ticket));
         }
-        self.ending.remove(&ticket);
+        self.withdrawing.remove(&ticket);
+        self.remote_checks.remove(&ticket);
         Some(client.waiter)
     }
 
@@ -155,42 +183,56 @@ impl Clients {
             .collect()
     }
 
-    /// The tickets that were sent to a leader.
-    pub(super) fn told(&self) -> Vec<u64> {
-        let told = self.all.iter().filter(|(_, client)| client.is_told);
-        told.map(|(ticket, _)| *ticket).collect()
+    pub(super) fn state(&self, ticket: u64) -> Option<State> {
+        self.all.get(&ticket).map(|client| client.state)
     }
 
-    pub(super) fn is_told(&self, ticket: u64) -> bool {
-        self.all.get(&ticket).is_some_and(|client| client.is_told)
+    /// Checks whether the client of `ticket` is connected.
+    pub(super) fn presence(&self, ticket: u64) -> Presence {
+        self.all.get(&ticket).map_or(Presence::Known(false), |client| client.waiter.presence())
     }
 
-    /// True when no entry after `applied` can have an attempt for `ticket`.
+    /// Returns the tickets that a leader may have attempted.
+    pub(super) fn registered(&self) -> Vec<u64> {
+        self.all.keys().copied().filter(|ticket| self.is_registered(*ticket)).collect()
+    }
+
+    pub(super) fn is_registered(&self, ticket: u64) -> bool {
+        self.state(ticket).is_some_and(|state| state != State::Unregistered)
+    }
+
+    /// Returns whether no entry after `applied` can contain an attempt for `ticket`.
     pub(super) fn is_final(&self, ticket: u64, applied: Index) -> bool {
-        let told = self.all.get(&ticket).filter(|client| client.is_told);
-        let confirmed = |client: &Client| client.ending.as_ref()?.confirmed;
-        told.is_none_or(|client| confirmed(client).is_some_and(|index| index <= applied))
-    }
-
-    /// Marks `ticket` as sent to the leader, and returns its command.
-    pub(super) fn tell(&mut self, ticket: u64) -> Option<&[u8]> {
-        let client = self.all.get_mut(&ticket)?;
-        client.is_told = true;
-        Some(&client.part)
-    }
-
-    /// The leader that had `ticket` has given it back, and no attempt can follow.
-    pub(super) fn take_back(&mut self, ticket: u64) {
-        if let Some(client) = self.all.get_mut(&ticket) {
-            client.is_told = false;
+        match self.state(ticket) {
+            None | Some(State::Unregistered) => true,
+            Some(State::Registered) => false,
+            Some(State::Withdrawing { last_attempt, .. }) => {
+                last_attempt.is_some_and(|index| index <= applied)
+            }
         }
     }
 
-    /// Marks all tickets as unsent, once no attempt of an earlier leader can follow. Returns the
-    /// tickets whose clients no longer wait.
-    pub(super) fn untell(&mut self) -> Vec<u64> {
-        self.all.values_mut().for_each(|client| client.is_told = false);
-        self.ending.iter().copied().collect()
+    /// Marks `ticket` as sent to the leader, and returns its command.
+    pub(super) fn register(&mut self, ticket: u64) -> Option<&[u8]> {
+        let client = self.all.get_mut(&ticket)?;
+        assert_eq!(client.state, State::Unregistered, "two leaders must not attempt one ticket");
+        client.state = State::Registered;
+        Some(&client.part)
+    }
+
+    /// Records that the leader has dropped a registered `ticket` without attempting it.
+    pub(super) fn unregister(&mut self, ticket: u64) {
+        if let Some(client) = self.all.get_mut(&ticket).filter(|it| it.state == State::Registered) {
+            client.state = State::Unregistered;
+        }
+    }
+
+    /// Records that no attempt of an earlier call can follow. Returns the tickets whose waits have
+    /// ended, which the caller must release.
+    pub(super) fn unregister_all(&mut self) -> Vec<(u64, End)> {
+        let ended = self.withdrawals().map(|(ticket, how, ..)| (ticket, how)).collect();
+        self.all.values_mut().for_each(|client| client.state = State::Unregistered);
+        ended
     }
 
     /// Takes the tickets whose deadline has passed.
@@ -200,54 +242,40 @@ impl Clients {
         overdue.into_iter().map(|(_, ticket)| ticket).collect()
     }
 
-    /// Notes the end of a wait; false if nobody waits, or it was noted before.
-    pub(super) fn end(&mut self, ticket: u64, how: End, now: Mono) -> bool {
-        let Some(client) = self.all.get_mut(&ticket) else { return false };
-        match &mut client.ending {
-            Some(ending) => {
-                if how == End::Left {
-                    ending.how = how;
-                }
-                false
-            }
-            none => {
-                *none = Some(Ending { how, since: now, confirmed: None });
-                self.ending.insert(ticket);
-                true
-            }
+    /// Records that the wait of a registered `ticket` has ended.
+    pub(super) fn withdraw(&mut self, ticket: u64, how: End, since: Mono) {
+        if let Some(client) = self.all.get_mut(&ticket) {
+            client.state = State::Withdrawing { how, since, last_attempt: None };
+            self.withdrawing.insert(ticket);
         }
     }
 
-    /// How a wait ends.
-    pub(super) fn ending(&self, ticket: u64) -> Option<End> {
-        self.all.get(&ticket)?.ending.as_ref().map(|ending| ending.how)
-    }
-
-    /// No attempt for `ticket` is after `index`.
-    pub(super) fn confirm(&mut self, ticket: u64, index: Index) {
-        let client = self.all.get_mut(&ticket);
-        if let Some(ending) = client.and_then(|client| client.ending.as_mut()) {
-            ending.confirmed = Some(index);
+    /// Records that no attempt for a withdrawing `ticket` follows `index`.
+    pub(super) fn set_last_attempt(&mut self, ticket: u64, index: Index) {
+        let state = self.all.get_mut(&ticket).map(|client| &mut client.state);
+        if let Some(State::Withdrawing { last_attempt, .. }) = state {
+            *last_attempt = Some(index);
         }
     }
 
-    fn endings(&self, fits: impl Fn(&Ending) -> bool) -> Vec<u64> {
-        let ending = |ticket: &&u64| {
-            let client = self.all.get(*ticket);
-            client.and_then(|client| client.ending.as_ref()).is_some_and(&fits)
-        };
-        self.ending.iter().filter(ending).copied().collect()
+    fn withdrawals(&self) -> impl Iterator<Item = (u64, End, Mono, &Waiter)> {
+        self.withdrawing.iter().filter_map(|ticket| {
+            let client = self.all.get(ticket)?;
+            let State::Withdrawing { how, since, .. } = client.state else { return None };
+            Some((*ticket, how, since, &client.waiter))
+        })
     }
 
-    /// The tickets whose end the leader has confirmed, and for which no entry after `applied` can
-    /// hold an attempt.
-    pub(super) fn confirmed(&self, applied: Index) -> Vec<u64> {
-        self.endings(|ending| ending.confirmed.is_some_and(|index| index <= applied))
+    /// Returns the withdrawing tickets for which no entry after `applied` can contain an attempt.
+    pub(super) fn withdrawn(&self, applied: Index) -> Vec<(u64, End)> {
+        let all = self.withdrawals().map(|(ticket, how, ..)| (ticket, how));
+        all.filter(|(ticket, _)| self.is_final(*ticket, applied)).collect()
     }
 
-    /// The tickets whose end no leader has confirmed within this time.
-    pub(super) fn unconfirmed(&self, now: Mono, patience: Duration) -> Vec<u64> {
-        self.endings(|ending| now.since(ending.since) > patience)
+    /// Returns the withdrawing tickets for which `has_timed_out` is true.
+    pub(super) fn undecided(&self, has_timed_out: impl Fn(&Waiter, Mono) -> bool) -> Vec<u64> {
+        let late = self.withdrawals().filter(|(_, _, since, waiter)| has_timed_out(waiter, *since));
+        late.map(|(ticket, ..)| ticket).collect()
     }
 
     /// True when it is time to ask for a call (again).

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, Term};
 
 /// One call of a leader for a node's tickets. It cancels the tickets that were handed in before.
@@ -15,6 +16,12 @@ impl TicketEpoch {
     fn put(self, out: &mut Vec<u8>) {
         put_varint(out, self.term.0);
         put_varint(out, self.number);
+    }
+
+    fn put_with_ticket(self, out: &mut Vec<u8>, tag: u8, ticket: u64) {
+        out.push(tag);
+        self.put(out);
+        put_varint(out, ticket);
     }
 
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
@@ -35,9 +42,22 @@ pub enum TicketMessage {
     Back { epoch: TicketEpoch, ticket: u64 },
     /// From the leader: after `index` nothing is attempted for `ticket`.
     Forgotten { ticket: u64, index: Index },
+    /// From the leader, since format 6: check whether the client of `ticket` is connected.
+    Probe { epoch: TicketEpoch, ticket: u64 },
+    /// To the leader: the client of `ticket` was connected after the probe arrived.
+    Present { epoch: TicketEpoch, ticket: u64 },
 }
 
 impl TicketMessage {
+    /// Returns the link for this message. Registrations and withdrawals share one link, which keeps
+    /// their order. A probe must not wait behind large entries, because writes wait for its answer.
+    pub(super) fn link(&self) -> LinkKind {
+        match self {
+            Self::Probe { .. } | Self::Present { .. } => LinkKind::Control,
+            _ => LinkKind::Bulk,
+        }
+    }
+
     /// Appends the bytes that travel.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -52,11 +72,9 @@ impl TicketMessage {
                 epoch.put(out);
                 out.extend_from_slice(tickets);
             }
-            Self::Back { epoch, ticket } => {
-                out.push(4);
-                epoch.put(out);
-                put_varint(out, *ticket);
-            }
+            Self::Back { epoch, ticket } => epoch.put_with_ticket(out, 4, *ticket),
+            Self::Probe { epoch, ticket } => epoch.put_with_ticket(out, 6, *ticket),
+            Self::Present { epoch, ticket } => epoch.put_with_ticket(out, 7, *ticket),
             Self::Forgotten { ticket, index } => {
                 out.push(5);
                 put_varint(out, *ticket);
@@ -73,6 +91,8 @@ impl TicketMessage {
             3 => Self::HandIn { epoch: TicketEpoch::read(reader)?, tickets: reader.rest() },
             4 => Self::Back { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
             5 => Self::Forgotten { ticket: reader.varint()?, index: Index(reader.varint()?) },
+            6 => Self::Probe { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
+            7 => Self::Present { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
             other => return Err(DecodeError::Tag(other.into())),
         })
     }
@@ -91,6 +111,8 @@ mod tests {
             TicketMessage::HandIn { epoch, tickets: Bytes::from_static(b"t") },
             TicketMessage::Back { epoch, ticket: 1 << 40 },
             TicketMessage::Forgotten { ticket: 1 << 40, index },
+            TicketMessage::Probe { epoch, ticket: 1 << 40 },
+            TicketMessage::Present { epoch, ticket: 1 << 40 },
         ] {
             let mut out = Vec::new();
             message.encode(&mut out);

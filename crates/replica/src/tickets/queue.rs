@@ -10,7 +10,8 @@ use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, b
 
 use crate::entry::{self, EntryError, Work};
 use crate::tickets::message::TicketEpoch;
-use crate::tickets::waiting::{Place, Ticket, Waiting};
+use crate::tickets::probes::Probes;
+use crate::tickets::waiting::{Place, Ticket, Turn, Waiting};
 
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
@@ -31,7 +32,7 @@ const IDLE_ATTEMPT_MS: u64 = 1000;
 /// The attempts that go into the next entry.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
-    tickets: Vec<u64>,
+    pub(crate) tickets: Vec<u64>,
     /// Parts of an entry.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: Work,
@@ -50,11 +51,11 @@ pub(crate) struct Queue {
     /// A trial shares it, so it is copied if it changes while one runs on a lane.
     pub(crate) waiting: Arc<Waiting>,
     /// Keys that may have new elements.
-    stirred: BTreeSet<Place>,
+    pub(super) stirred: BTreeSet<Place>,
     /// The places at which commands wait for idle entries, and when to look at them next.
     idle_checks: BTreeMap<Place, u64>,
     /// To be attempted with the next entry.
-    ready: BTreeSet<u64>,
+    pub(super) ready: BTreeSet<u64>,
     /// The places whose elements have made tickets `ready`.
     supplied: BTreeSet<Place>,
     /// The ready attempts wait for a trial, because they may not fit into the free space.
@@ -70,8 +71,9 @@ pub(crate) struct Queue {
     /// next trial carries no attempts, or a long script might be restarted for ever.
     pub(crate) carries_none: bool,
     /// The last call that each node has heard.
-    epochs: BTreeMap<NodeId, TicketEpoch>,
+    pub(super) epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
+    pub(super) probes: Probes,
 }
 
 impl Queue {
@@ -97,6 +99,7 @@ impl Queue {
     /// Nothing is attempted for `node` any more.
     pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
+        self.probes.forget_node(node);
         let of_node = self.waiting.tickets.iter().filter(|(_, ticket)| ticket.node == node);
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
@@ -111,6 +114,7 @@ impl Queue {
         }
         let is_heard = |it: &Ticket| !silent.contains(&it.node);
         self.ready.retain(|ticket| self.waiting.tickets.get(ticket).is_some_and(is_heard));
+        self.probes.confirmed.retain(|it| self.waiting.tickets.get(it).is_some_and(is_heard));
         self.stirred.extend(self.waiting.places.keys().cloned());
         Arc::make_mut(&mut self.waiting).silent = silent;
     }
@@ -158,7 +162,8 @@ impl Queue {
             part: part.to_vec(),
             keys,
             most,
-            is_attempted: false,
+            turn: Turn::Free,
+            reservations: 0,
             may_miss: false,
             goes_first: false,
         };
@@ -173,6 +178,7 @@ impl Queue {
             return;
         };
         self.ready.remove(&ticket);
+        self.probes.forget(ticket);
         for place in keys {
             keyspace.unlisten(place.0.0, &place.0.1);
             let Some(waiting) = Arc::make_mut(&mut self.waiting).places.get_mut(&place) else {
@@ -192,14 +198,17 @@ impl Queue {
 
     /// The tickets of `node` for which no attempt is under way.
     pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
-        let found =
-            self.waiting.tickets.iter().filter(move |(_, it)| it.node == node && !it.is_attempted);
+        let found = self
+            .waiting
+            .tickets
+            .iter()
+            .filter(move |(_, it)| it.node == node && !it.is_attempted());
         found.map(|(ticket, _)| *ticket)
     }
 
     /// True when the outcome of an attempt is not known.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
-        self.waiting.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
+        self.waiting.tickets.get(&ticket).is_some_and(Ticket::is_attempted)
     }
 
     /// Marks the changed keys at which commands wait, so that they are checked for new elements.
@@ -234,10 +243,8 @@ impl Queue {
             };
             if !idle_at.is_ok_and(|idle_at| idle_at > now_ms) {
                 let waiting = self.waiting.places.get(place).into_iter().flatten();
-                let oldest = waiting
-                    .filter_map(|number| Some((number, self.waiting.tickets.get(number)?)))
-                    .find(|(_, it)| !self.waiting.silent.contains(&it.node));
-                self.ready.extend(oldest.filter(|(_, it)| !it.is_attempted).map(|(at, _)| *at));
+                let oldest = waiting.copied().find(|it| self.waiting.heard(*it).is_some());
+                self.ready.extend(oldest.filter(|it| self.waiting.free(*it).is_some()));
             }
         }
     }
@@ -271,11 +278,11 @@ impl Queue {
                 return;
             }
             let Some(of_ticket) = self.waiting.tickets.get(ticket) else { continue };
-            if !of_ticket.is_attempted && self.waiting.silent.contains(&of_ticket.node) {
+            if !of_ticket.is_attempted() && self.waiting.heard(*ticket).is_none() {
                 continue;
             }
             left = left.saturating_sub(of_ticket.most);
-            if !of_ticket.is_attempted {
+            if of_ticket.turn == Turn::Free {
                 self.ready.insert(*ticket);
             }
         }
@@ -291,7 +298,7 @@ impl Queue {
             let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) else {
                 continue;
             };
-            (of_ticket.is_attempted, of_ticket.may_miss) = (true, true);
+            (of_ticket.turn, of_ticket.may_miss) = (Turn::Attempted, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
             attempts.work.add(Work::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
@@ -311,19 +318,22 @@ impl Queue {
 
     /// False if the client of one of the tickets that a trial has `carried` was given up meanwhile
     /// (its node was told that no attempt follows), or is passed over.
-    pub(crate) fn may_carry(&mut self, carried: &[u64]) -> bool {
-        self.carries_none = !carried.iter().all(|ticket| self.waiting.free(*ticket).is_some());
-        !self.carries_none
+    pub(crate) fn may_carry(&self, carried: &[u64]) -> bool {
+        carried.iter().all(|ticket| self.waiting.free(*ticket).is_some())
     }
 
-    /// Adds the tickets that their entry has `carried` to its `attempts`.
+    /// Adds the tickets that their entry has `carried` to its `attempts`. A later attempt for any
+    /// of these tickets needs a new probe.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
-            entry.and_modify(|it| (it.is_attempted, it.may_miss) = (true, false));
+            entry.and_modify(|it| (it.turn, it.may_miss) = (Turn::Attempted, false));
             self.ready.remove(ticket);
         }
         attempts.tickets.extend(carried);
+        for ticket in &attempts.tickets {
+            self.probes.forget(*ticket);
+        }
     }
 
     /// Makes the next attempt for `ticket` the first part of an entry, because it did not fit
@@ -341,7 +351,7 @@ impl Queue {
         attempts
             .tickets
             .iter()
-            .all(|ticket| self.waiting.heard(*ticket).is_some_and(|it| it.is_attempted))
+            .all(|ticket| self.waiting.heard(*ticket).is_some_and(Ticket::is_attempted))
     }
 
     /// Puts `attempts` that were certainly not proposed back into the queue.
@@ -349,7 +359,7 @@ impl Queue {
         for ticket in &attempts.tickets {
             let Waiting { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
             if let Some(of_ticket) = tickets.get_mut(ticket) {
-                of_ticket.is_attempted = false;
+                of_ticket.turn = Turn::Free;
                 if silent.contains(&of_ticket.node) {
                     self.stirred.extend(of_ticket.keys.iter().cloned());
                 } else {
@@ -372,7 +382,7 @@ impl Queue {
             self.leave(ticket, keyspace);
         } else {
             // Any later write to its keys will mark them again.
-            (of_ticket.is_attempted, of_ticket.goes_first) = (false, false);
+            (of_ticket.turn, of_ticket.goes_first) = (Turn::Free, false);
         }
         Some(node)
     }

@@ -7,6 +7,7 @@ use quorate_keyspace::{Keyspace, Moment};
 
 use super::queue::{ATTEMPTS_MAX, Queue};
 use super::*;
+use crate::entry::{self, Part};
 
 const NODE: NodeId = NodeId(1);
 

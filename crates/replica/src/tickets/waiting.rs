@@ -8,6 +8,25 @@ use quorate_keyspace::{AwaitedKind, DbKey};
 /// A key at which commands wait, and the type that they wait for.
 pub(crate) type Place = (DbKey, AwaitedKind);
 
+/// The state of a blocked command on the leader.
+///
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Free` | an entry attempts the command | `Attempted` |
+/// | `Attempted` | the attempt finds nothing, or its entry is not proposed | `Free` |
+/// | `Free` | an entry goes without the attempt because a probe is unanswered | `Reserved` |
+/// | `Reserved` | the probe stays unanswered for an election timeout | `Unreachable` |
+/// | `Reserved`, `Unreachable` | the client's node answers the probe | `Free` |
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    Free,
+    Attempted,
+    /// Younger blocked commands must leave enough elements for this command.
+    Reserved,
+    /// Younger blocked commands are served first.
+    Unreachable,
+}
+
 /// One command that waits.
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
@@ -16,13 +35,21 @@ pub(crate) struct Ticket {
     pub(super) keys: Vec<Place>,
     /// The most elements that the command takes.
     pub(crate) most: u64,
-    /// There is an attempt whose outcome is not known.
-    pub(super) is_attempted: bool,
+    pub(super) turn: Turn,
+    /// How often an element was reserved for the command.
+    pub(super) reservations: u32,
     /// The attempt under way does not follow a push in the same entry, so an earlier entry may have
     /// taken its element.
     pub(super) may_miss: bool,
     /// Its attempt has not fitted behind other parts. The next one is the first part of an entry.
     pub(crate) goes_first: bool,
+}
+
+impl Ticket {
+    /// Returns whether an attempt exists whose outcome is not known yet.
+    pub(super) fn is_attempted(&self) -> bool {
+        self.turn == Turn::Attempted
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -37,12 +64,14 @@ pub(crate) struct Waiting {
 impl Waiting {
     /// The ticket with this number, unless it is passed over.
     pub(super) fn heard(&self, ticket: u64) -> Option<&Ticket> {
-        self.tickets.get(&ticket).filter(|it| !self.silent.contains(&it.node))
+        let is_heard =
+            |it: &&Ticket| it.turn != Turn::Unreachable && !self.silent.contains(&it.node);
+        self.tickets.get(&ticket).filter(is_heard)
     }
 
-    /// The ticket with this number, unless it is passed over or has an attempt under way.
+    /// The ticket with this number, unless it is passed over, reserved or attempted.
     pub(crate) fn free(&self, ticket: u64) -> Option<&Ticket> {
-        self.heard(ticket).filter(|it| !it.is_attempted)
+        self.heard(ticket).filter(|it| it.turn == Turn::Free)
     }
 
     pub(crate) fn places_at(&self, key: DbKey) -> impl Iterator<Item = &Place> + use<'_> {
@@ -51,15 +80,18 @@ impl Waiting {
         from_key.take_while(move |place| place.0 == first.0)
     }
 
-    /// The oldest [free](Self::free) ticket at `place`, from the number `first` on.
+    /// The oldest [free](Self::free) ticket at `place`, from the number `first` on. Returns `None`
+    /// if a reserved ticket comes first: the queue then counts the elements after they are applied.
     pub(crate) fn first_free(&self, place: &Place, first: u64) -> Option<u64> {
-        self.places.get(place)?.range(first..).copied().find(|it| self.free(*it).is_some())
+        let mut tickets = self.places.get(place)?.range(first..).copied();
+        let oldest = tickets.find(|it| self.heard(*it).is_some_and(|it| !it.is_attempted()))?;
+        self.free(oldest).map(|_| oldest)
     }
 
     /// True if an attempt for a ticket at `place` before `ticket` is under way, and may find
     /// nothing.
     pub(crate) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
         let older = self.places.get(place).into_iter().flat_map(|all| all.range(..ticket));
-        older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted && it.may_miss)
+        older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted() && it.may_miss)
     }
 }

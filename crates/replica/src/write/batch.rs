@@ -210,6 +210,8 @@ pub(crate) struct Proposed {
     pub(crate) messages: Vec<Message>,
     pub(crate) bounds: Bounds,
     pub(crate) since: Mono,
+    /// The writes have timed out, except for the blocking pops among them.
+    pub(crate) has_timed_out: bool,
 }
 
 /// A batch that was sent to the leader of `term`.
@@ -219,6 +221,9 @@ pub(crate) struct Sent {
     pub(crate) term: Term,
     pub(crate) batch: Batch,
     pub(crate) since: Mono,
+    /// The writes have timed out, except for the blocking pops among them. The batch is never sent
+    /// again, because the clients of the other writes have moved on.
+    pub(crate) has_timed_out: bool,
 }
 
 /// The waiters of a batch that was refused or lost, so that no applied entry will answer them.

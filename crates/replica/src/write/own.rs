@@ -29,6 +29,15 @@ impl Writes {
         self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
 
+    /// Queues the part that `encode` appends, with the node's own permissions and without a client.
+    pub(crate) fn push_unawaited(&mut self, on: &Local, encode: impl FnOnce(&mut Vec<u8>)) {
+        let put = |out: &mut Vec<u8>| {
+            own_rights(on).put(out);
+            encode(out);
+        };
+        self.push(|| on.now(), 1, write_in(&Pipeline::default()), put);
+    }
+
     /// On a leader, queues a write that makes one of its own settings the cluster's. `proposed_at`
     /// prevents a repeat while the last such write may still be on its way.
     pub(crate) fn push_setting(

@@ -149,7 +149,7 @@ impl Writes {
             }
             self.forwarded += batch.writes() as u64;
             let since = on.now();
-            self.insert_sent(number, Sent { leader, term, batch, since });
+            self.insert_sent(number, Sent { leader, term, batch, since, has_timed_out: false });
             any = true;
         }
         any
@@ -188,6 +188,7 @@ impl Writes {
     pub(crate) fn refused(&mut self, on: &mut Local, number: u64, why: Refusal) {
         let Some(mut sent) = self.remove_sent(number) else { return };
         let error = match why {
+            Refusal::NotLeader | Refusal::Full if sent.has_timed_out => Error::not_applied(BROKEN),
             Refusal::NotLeader => {
                 self.deposed_in = Some(sent.term);
                 return self.put_back(sent.batch, number);
@@ -225,13 +226,17 @@ impl Writes {
         // Their order is safe: no later batch has been sent to that leader (see `insert_sent`) or
         // applied (see `refuse_overtaken`).
         let mut suspects = Vec::new();
+        let mut timed_out = Vec::new();
         for (number, sent) in self.take_sent(|sent| sent.term < term) {
-            if self.fell_silent_over(on, &sent) && sent.batch.may_harm() {
+            if sent.has_timed_out {
+                timed_out.push(sent.batch);
+            } else if self.fell_silent_over(on, &sent) && sent.batch.may_harm() {
                 suspects.push(sent.batch);
             } else {
                 self.put_back(sent.batch, number);
             }
         }
+        answer_lost(on, timed_out, &error);
         answer_lost(on, suspects, &Error::not_applied(SILENT));
     }
 
@@ -256,48 +261,6 @@ impl Writes {
             on.answer_all(lost, &Error::not_applied("leadership moved to another node"));
         }
         refuse(on, self.take_inbound(), Refusal::NotLeader);
-    }
-
-    /// On each tick: fails the writes that have waited too long.
-    pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) {
-        self.deposed_in = None;
-        let now = on.now();
-        let brief = on.patience();
-        let mut lost = Vec::new();
-        // Writes that wait behind a script don't time out here: `refuse_if_busy` limits their wait.
-
-        while !is_trying && self.oldest().is_some_and(|since| now.since(since) > brief) {
-            lost.extend(self.pop());
-        }
-        if !lost.is_empty() {
-            let error = if on.is_leading() { too_much(on) } else { on.no_leader() };
-            answer_lost(on, lost, &error);
-        }
-        // A write that may have been proposed gets the full wait, because a leader may still commit
-        // it.
-        let patience = on.long_patience();
-        let overdue = |since: Mono| now.since(since) > patience;
-        if planted::is(Planted::ForwardRetried) {
-            let hasty = |since: Mono| now.since(since) > patience / 4;
-            for (_, sent) in self.take_sent(|sent| hasty(sent.since)) {
-                self.put_back(sent.batch, 0);
-            }
-        }
-        let unknown = Error::unknown("no majority confirmed this write in time");
-        let unknown = if planted::is(Planted::TimeoutIsNotApplied) {
-            Error::not_applied("no majority confirmed this write in time")
-        } else {
-            unknown
-        };
-        let mut late = Vec::new();
-        for proposed in self.proposed.iter_mut().filter(|proposed| overdue(proposed.since)) {
-            // The entry keeps its place in the queue: it may still be applied.
-            let waiters = std::mem::take(&mut proposed.waiters);
-            late.push(Lost { waiters, placed: proposed.placed.take() });
-        }
-        let gone = self.take_sent(|sent| overdue(sent.since));
-        late.extend(gone.into_iter().map(|(_, sent)| Lost::from(sent.batch)));
-        answer_lost(on, late, &unknown);
     }
 }
 
@@ -338,16 +301,4 @@ pub(crate) fn refuse(on: &Local, batches: Vec<Forwarded>, why: Refusal) {
     for Forwarded { from, number, .. } in batches {
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
-}
-
-/// The error of a leader that could not propose a write in time, because the disks can't keep
-/// up.
-fn too_much(on: &Local) -> Error {
-    let reason = if on.log.borrow().is_short_of_files() {
-        "the leader can't write its log because it has too many files open; close connections, \
-         or raise the open file limit"
-    } else {
-        "this write timed out in the leader's queue; send fewer concurrent writes, and retry later"
-    };
-    Error::Overloaded { reason: reason.into() }
 }

@@ -239,6 +239,7 @@ impl Session {
             return self.submit_translated(spec, of, args);
         }
         if spec.may_wait(args) {
+            self.begin_delivery(spec, args);
             self.submit(spec, args);
             let (due, muted) = (due(spec, args), self.muted);
             self.replies.await_other(Awaited::Waiting { of, due, muted });

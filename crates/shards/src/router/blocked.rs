@@ -1,9 +1,11 @@
 //! The state that the router needs to resume a blocking command, such as `BLPOP`, on another member
 //! after a shard splits or moves.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::command::Family;
+use quorate_api::delivery::Recipient;
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Spec};
 use quorate_env::Mono;
 use quorate_keyspace::{Patience, blocked_on};
@@ -24,13 +26,22 @@ pub(super) struct Blocked {
     /// The router has withdrawn the command from its member in order to send it again. The
     /// resulting nil reply triggers that retry, and is not passed to the client.
     pub(super) is_recalled: bool,
+    /// The client, if the command consumes something.
+    pub(super) recipient: Option<Arc<dyn Recipient>>,
 }
 
 impl Blocked {
     pub(super) fn new(spec: &Spec, args: Args<'_>, now: Mono) -> Self {
         let patience = blocked_on(spec, args).map_or(Patience::Forever, |it| it.patience);
         let deadline = patience.ends(now.0).map(Mono);
-        Self { deadline, waiting: Waiting::No, ids: None, is_cancelled: false, is_recalled: false }
+        Self {
+            deadline,
+            waiting: Waiting::No,
+            ids: None,
+            is_cancelled: false,
+            is_recalled: false,
+            recipient: None,
+        }
     }
 
     /// Returns whether the router may reply with nil without checking the command's keys again:

@@ -271,7 +271,7 @@ impl ClientTable {
                 client.on_wait_status(routes, upstream, Waiting::MayBeServed, Some(ids));
             }
             Some(Event::Invalidation(keys, _reservation)) => client.invalidate(keys),
-            Some(Event::Retired) | None => {}
+            Some(Event::Retired | Event::Probe(_) | Event::Disconnect) | None => {}
         });
         if let Some(Event::Answer(response)) = event {
             discard(&self.routes, response);

@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::delivery::Recipient;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{
     Answer, Args, Consistency, Error, OwnedArgs, OwnedCall, Span, Spec, Transaction,
 };
+use tokio::sync::oneshot;
 
 use super::group::Report;
 
@@ -63,6 +65,9 @@ pub(super) enum BoxedRequest {
     Transact(FullScope, Transaction),
     /// Ends the session's blocked command as if the command had timed out.
     CutShort,
+    /// Identifies the client of the following blocking command. `None` only after decoding, until
+    /// the member's end of the link substitutes a proxy for the remote client.
+    Recipient(Option<Arc<dyn Recipient>>),
     Close,
     BeginTracking,
     TrackKeys(OwnedArgs),
@@ -136,6 +141,11 @@ pub(super) enum Event {
     /// The member is about to stop serving. The router should stop sending requests, wait for the
     /// outstanding responses, and close the exchange. The event's session ID is ignored.
     Retired,
+    /// Asks a remote router whether the session's client is connected. The two ends of the link
+    /// handle this event and `Disconnect`; a local member calls the [`Recipient`] directly.
+    Probe(oneshot::Sender<bool>),
+    /// Asks a remote router to disconnect the session's client.
+    Disconnect,
 }
 
 /// A two-way channel between the router and the relay task on a shard member's thread. Each side

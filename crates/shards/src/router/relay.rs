@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
+use quorate_api::delivery::{Pop, Undelivered, consumes};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
@@ -113,6 +114,8 @@ struct Client {
     unanswered_bytes: Rc<Cell<usize>>,
     /// The client's unanswered requests include a blocking command.
     may_wait: bool,
+    /// The client's last request, if that request is a blocking pop.
+    pop: Option<Pop>,
     /// The last wait status of the client's blocking command that was sent to the router.
     waiting: Waiting,
 }
@@ -180,7 +183,12 @@ impl Relay {
 
     /// Serves requests until the router closes the exchange, or fails to do so within
     /// [`RETIRE_TIMEOUT`] after being asked to disconnect.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(self) {
+        self.run_until(std::future::pending()).await;
+    }
+
+    /// Like [`Relay::run`], but also stops when `link_ended` resolves.
+    pub(super) async fn run_until(mut self, link_ended: impl Future<Output = ()>) {
         let retirement = self.retirement.clone();
         let exchange = Arc::clone(&self.exchange);
         let watch_retirement = async move {
@@ -199,7 +207,25 @@ impl Relay {
             }
             self.poll_once(cx)
         });
-        first(watch_retirement, serving).await;
+        first(link_ended, first(watch_retirement, serving)).await;
+        self.reclaim_pops();
+    }
+
+    /// Returns the elements of all unanswered pops, because their replies can no longer reach the
+    /// router.
+    fn reclaim_pops(&mut self) {
+        for mut client in self.clients.drain(..).flatten() {
+            if client.pop.is_none() || client.unanswered.is_empty() {
+                continue;
+            }
+            let undelivered = Undelivered { popped: Vec::new(), outstanding: client.pop.take() };
+            let clock = Arc::clone(&self.env.clock);
+            client.tracking = None;
+            client.session.cut_short();
+            self.env.tasks.spawn(Box::pin(async move {
+                undelivered.reclaim(&mut *client.session, |pause| clock.sleep(pause)).await;
+            }));
+        }
     }
 
     /// Publishes the member's status to the router, retries pending tracking prefixes, and
@@ -357,6 +383,7 @@ impl Relay {
             unanswered: VecDeque::new(),
             unanswered_bytes: Rc::clone(&self.unanswered_bytes),
             may_wait: false,
+            pop: None,
             waiting: Waiting::No,
         };
         self.clients.resize_with(self.clients.len().max(id.index + 1), || None);
@@ -382,6 +409,9 @@ impl Relay {
             (BoxedRequest::Call(scope, call), _) => client.submit(scope, call.as_call()),
             (BoxedRequest::Transact(scope, transaction), _) => client.transact(scope, transaction),
             (BoxedRequest::CutShort, _) => client.session.cut_short(),
+            (BoxedRequest::Recipient(recipient), _) => {
+                recipient.into_iter().for_each(|it| client.session.set_recipient(it));
+            }
             (BoxedRequest::BeginTracking, tracking) => {
                 *tracking = None;
                 let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes)));
@@ -436,6 +466,7 @@ impl Client {
 
     #[inline]
     fn record_request(&mut self, is_write: bool, weight: usize) {
+        self.pop = None;
         self.unanswered.push_back(Unanswered { is_write, weight });
         self.unanswered_bytes.set(self.unanswered_bytes.get() + weight);
     }
@@ -443,7 +474,10 @@ impl Client {
     #[inline]
     fn submit(&mut self, scope: FullScope, call: Call<'_>) {
         self.record_request(call.spec.asked_for(call.args).is_write(), weight_of(call.args));
-        self.may_wait |= call.spec.may_wait(call.args);
+        if call.spec.may_wait(call.args) {
+            self.may_wait = true;
+            self.pop = Pop::of(call.db, call.spec, call.args).filter(|_| consumes(&call));
+        }
         self.session.set_scope(scope);
         self.session.submit(call);
     }

@@ -95,5 +95,5 @@ pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: T
         });
         std::future::pending::<()>().await;
     };
-    first(retiring, first(member_end.run(|| node.applied_index()), relay.run())).await;
+    relay.run_until(first(retiring, member_end.run(|| node.applied_index()))).await;
 }

@@ -4,12 +4,14 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::command::Flags;
+use quorate_api::delivery::{Recipient, consumes};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -43,6 +45,7 @@ pub(super) struct RoutedSession {
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
     caller: Option<Rc<Caller>>,
+    recipient: Option<Arc<dyn Recipient>>,
     /// The delayed response to a change of users, functions or settings. The future resolves once
     /// all shards have copied the change, or the wait times out.
     delayed_response: Option<Pin<Box<dyn Future<Output = Response>>>>,
@@ -60,6 +63,7 @@ impl RoutedSession {
             blocking: None,
             id: shared.root.is_none().then(|| shared.table.borrow_mut().open()),
             caller: None,
+            recipient: None,
             delayed_response: None,
             responses_read: 0,
             execution_times: VecDeque::new(),
@@ -96,8 +100,11 @@ impl RoutedSession {
     #[inline]
     fn save(&mut self, call: &Call<'_>) -> SavedRequest {
         let work = self.shared.table.borrow_mut().routes.buffer_pool.save(call);
-        let blocked = || Box::new(Blocked::new(call.spec, call.args, self.shared.env.clock.now()));
-        let blocked = call.spec.may_wait(call.args).then(blocked);
+        let blocked = call.spec.may_wait(call.args).then(|| {
+            let mut blocked = Blocked::new(call.spec, call.args, self.shared.env.clock.now());
+            blocked.recipient = self.recipient.clone().filter(|_| consumes(call));
+            Box::new(blocked)
+        });
         SavedRequest {
             work,
             caller: Rc::clone(self.caller.get_or_insert_default()),
@@ -322,6 +329,13 @@ impl Session for RoutedSession {
     fn resume(&mut self) {
         self.pass_to_router();
         self.with(|client, _| client.sessions.assume_lag());
+    }
+
+    fn set_recipient(&mut self, recipient: Arc<dyn Recipient>) {
+        if let Some(root) = &mut self.direct {
+            root.set_recipient(Arc::clone(&recipient));
+        }
+        self.recipient = Some(recipient);
     }
 
     fn cut_short(&mut self) {

@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::command::{self, Family};
+use quorate_api::delivery::{DELIVERY_FORMAT, Recipient};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::{
@@ -151,6 +153,24 @@ impl UpstreamSessions {
         }
     }
 
+    /// Tells the member on `upstream` which client the next blocking command pops for. A node of an
+    /// older version would close the link if it received this request.
+    fn send_recipient(
+        &mut self,
+        routes: &mut Routes,
+        upstream: UpstreamId,
+        recipient: Arc<dyn Recipient>,
+    ) {
+        let is_local = routes.upstream(upstream).is_some_and(|upstream| upstream.is_local);
+        match &mut self.root {
+            Some(root) if upstream == ROOT_UPSTREAM => root.set_recipient(recipient),
+            _ if is_local || routes.root.format() >= DELIVERY_FORMAT => {
+                routes.queue_boxed(upstream, self.id, BoxedRequest::Recipient(Some(recipient)));
+            }
+            _ => {}
+        }
+    }
+
     /// Sends the part of `submission` that `part_id` identifies to the member on `upstream`.
     #[inline]
     pub(super) fn send(
@@ -167,6 +187,9 @@ impl UpstreamSessions {
         part.mark_sent(upstream, routes.version);
         let rewrite = self.rewrite(routes, saved, part, attached_scripts);
         let consistency = self.prepare(routes, upstream, saved, part, part_id);
+        if let Some(recipient) = saved.blocked.as_ref().and_then(|it| it.recipient.clone()) {
+            self.send_recipient(routes, upstream, recipient);
+        }
         let id = self.id;
         let scope = part.scope();
         let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };

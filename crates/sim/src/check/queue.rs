@@ -1,10 +1,11 @@
 //! Checks that every element pushed to a queue is either popped exactly once or still queued. An
-//! element may be missing only if a client does not know the result of a pop, because the client
-//! disconnected or was told that the outcome is unknown.
+//! element may be missing only if a node died while it was delivering that element. Neither an
+//! outage nor a disconnection excuses a loss, nor does a death that precedes the push.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::violation::Violation;
+use crate::world::SimTime;
 
 /// The outcome of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +25,10 @@ pub struct Queues {
     pub pushed: BTreeMap<String, Pushed>,
     /// The elements that clients have received from a pop.
     pub popped: Vec<String>,
-    /// How many pops may have taken an element without the client's knowledge.
-    pub doubtful: usize,
+    /// When each push was sent. An element without a time counts as sent before every death.
+    pub sent_at: BTreeMap<String, SimTime>,
+    /// For each pop that the death of its node interrupted, the time of that death.
+    pub interrupted_at: Vec<SimTime>,
     /// The elements in the queues at the end.
     pub left: Vec<String>,
 }
@@ -44,14 +47,19 @@ pub fn check(queues: &Queues) -> Vec<Violation> {
         violations.push(Violation::new("queue", format!("{element} {why}")));
     }
     let acknowledged = queues.pushed.iter().filter(|(_, pushed)| **pushed == Pushed::Done);
-    let missing: Vec<_> = acknowledged
-        .map(|(element, _)| element)
-        .filter(|element| !seen.contains(element))
+    let sent_at = |element| queues.sent_at.get(element).copied().unwrap_or(SimTime::ZERO);
+    let missing: BTreeSet<_> = acknowledged
+        .filter(|(element, _)| !seen.contains(element))
+        .map(|(element, _)| (sent_at(element), element))
         .collect();
-    if missing.len() > queues.doubtful {
-        let doubtful = queues.doubtful;
-        let evidence = format!("{missing:?} are lost, and {doubtful} pops are in doubt");
-        violations.push(Violation::new("queue", evidence));
+    let mut deaths = queues.interrupted_at.clone();
+    deaths.sort_unstable();
+    let mut deaths = deaths.into_iter();
+    for (sent_at, element) in missing {
+        if !deaths.any(|death| death >= sent_at) {
+            let evidence = format!("{element} is lost, but no node died during its delivery");
+            violations.push(Violation::new("queue", evidence));
+        }
     }
     violations
 }
@@ -60,24 +68,26 @@ pub fn check(queues: &Queues) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    fn queues(popped: &[&str], doubtful: usize, left: &[&str]) -> Queues {
+    fn queues(popped: &[&str], interrupted: usize, left: &[&str]) -> Queues {
         let pushed = [("a", Pushed::Done), ("b", Pushed::Unknown), ("c", Pushed::Refused)];
         let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
         Queues {
             pushed: pushed.map(|(element, how)| (element.to_owned(), how)).into(),
             popped: owned(popped),
-            doubtful,
+            sent_at: [("a".to_owned(), SimTime::from_ms(2))].into(),
+            interrupted_at: vec![SimTime::from_ms(3); interrupted],
             left: owned(left),
         }
     }
 
     #[test]
-    fn each_element_is_popped_once_or_left_unless_a_client_can_not_know() {
+    fn each_element_is_popped_once_or_left_unless_a_node_died_during_its_delivery() {
         for good in [queues(&["a"], 0, &[]), queues(&["b"], 0, &["a"]), queues(&[], 1, &[])] {
             assert_eq!(check(&good), []);
         }
         for bad in [
             queues(&[], 0, &[]),
+            Queues { interrupted_at: vec![SimTime::from_ms(1)], ..queues(&[], 0, &[]) },
             queues(&["a", "a"], 0, &[]),
             queues(&["a"], 0, &["a"]),
             queues(&["a", "c"], 0, &[]),

@@ -114,7 +114,8 @@ fn a_client_for_which_an_element_may_have_been_popped_is_kept_until_it_has_it() 
     assert_eq!(sim.ask(leader, &["RPUSH", "q", "job"]).0, Frame::Int(1));
     // This is longer than a node waits for a leader to confirm the end of a wait.
     sim.run_for(Duration::from_secs(40));
-    assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(0));
+    // The leader could not confirm the worker, but the worker's node cannot know that.
+    assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(1));
     assert!(sim.status(follower).is_cut_off && !worker.is_closed.get());
     sim.world.wire().heal_all();
     sim.until("the worker has its answer", |_| !worker.heard.borrow().is_empty());

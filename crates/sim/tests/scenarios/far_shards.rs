@@ -15,7 +15,7 @@ use crate::subscribers::{heard, subscribe, write};
 const SECOND: Duration = Duration::from_secs(1);
 const FAR: ShardId = ShardId(2);
 /// A key of that shard.
-const KEY: &str = "k0";
+pub(crate) const KEY: &str = "k0";
 
 /// Four machines with one shard.
 fn four_machines() -> Sim {
@@ -41,7 +41,7 @@ fn has_two_shards(sim: &Sim) -> bool {
     sim.node(4).layout().is_some_and(|layout| layout.map.count() == 2)
 }
 
-fn with_a_far_shard() -> Sim {
+pub(crate) fn with_a_far_shard() -> Sim {
     let mut sim = four_machines();
     plan(&mut sim);
     sim.until("the split has ended", has_two_shards);
@@ -125,7 +125,6 @@ fn nothing_is_popped_for_the_client_of_a_machine_that_has_died_silently() {
     sim.begin(4, &[&["BLPOP", KEY, "0"]]);
     sim.run_for(SECOND);
     sim.stop(4, Kill::Power);
-    sim.run_for(3 * SECOND);
     assert_eq!(sim.ask(1, &["RPUSH", KEY, "second"]).0, Frame::Int(1));
     sim.run_for(SECOND);
     assert_eq!(sim.ask(1, &["LLEN", KEY]).0, Frame::Int(1));

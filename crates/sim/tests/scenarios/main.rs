@@ -14,6 +14,7 @@ mod caches;
 mod catching_up;
 mod clocks;
 mod damage;
+mod deliveries;
 mod divergence;
 mod eviction;
 mod failover;

@@ -1,23 +1,16 @@
-//! Tests queues whose consumers block on every node, including during leader changes. Each element
-//! must be popped once, and the longest-waiting consumer must be served first.
+//! Tests which blocked consumer is served, and when, with consumers on every node. The
+//! longest-waiting consumer must be served first.
 
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_engine::EngineKind;
+use quorate_api::Api as _;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Stream};
-use quorate_sim::check::Violation;
-use quorate_sim::check::queue::{Pushed, Queues, check};
 use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::world::{Kill, Pause};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::growth_faults::{grow_under_faults, growable};
-use crate::sim::{Sim, is_not_applied, ok};
-
-const WORKERS: u64 = 3;
+use crate::sim::{LONG, Sim, ok};
 
 /// The fault that leaders have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,23 +19,10 @@ enum Fault {
     CutOff,
     /// They are killed, and their clients lose their connections.
     Killed,
-    /// The cluster gets shards and machines, and any process is killed meanwhile.
-    Growth,
-}
-
-#[derive(Clone, Default)]
-struct Book {
-    /// The keys of the two queues.
-    keys: [&'static str; 2],
-    queues: Rc<RefCell<Queues>>,
-    /// No more elements are pushed.
-    is_over: Rc<Cell<bool>>,
-    /// How many workers are still running.
-    at_work: Rc<Cell<u64>>,
 }
 
 pub(crate) struct Connection {
-    stream: Box<dyn Stream>,
+    pub(crate) stream: Box<dyn Stream>,
     reader: Reader,
 }
 
@@ -80,144 +60,6 @@ impl Connection {
     }
 }
 
-async fn produce(env: Env, addr: String, name: String, book: Book) {
-    let mut connection = Connection::open(&env, &addr).await;
-    for number in 0.. {
-        if book.is_over.get() {
-            return;
-        }
-        let element = format!("{name}.{number}");
-        let queue = book.keys[usize::from(env.rng.below(2) == 1)];
-        let pushed = match connection.ask(&["RPUSH", queue, &element]).await {
-            Some(Frame::Int(_)) => Pushed::Done,
-            Some(frame) if is_not_applied(&frame) => Pushed::Refused,
-            Some(Frame::Error(_)) => Pushed::Unknown,
-            Some(other) => panic!("{other:?}"),
-            None => {
-                connection = Connection::open(&env, &addr).await;
-                Pushed::Unknown
-            }
-        };
-        book.queues.borrow_mut().pushed.insert(element, pushed);
-        env.clock.sleep(Duration::from_millis(env.rng.below(40))).await;
-    }
-}
-
-async fn work(env: Env, addr: String, book: Book) {
-    let mut connection = Connection::open(&env, &addr).await;
-    while !book.is_over.get() {
-        let [first, second] = book.keys;
-        let words: &[&str] = match env.rng.below(4) {
-            0 => &["BRPOP", second, first, "0.3"],
-            1 => &["BLMPOP", "0.2", "2", first, second, "LEFT"],
-            _ => &["BLPOP", first, second, "1.5"],
-        };
-        match connection.ask(words).await {
-            Some(Frame::Array(reply)) => {
-                let element = match &reply[1] {
-                    Frame::Array(elements) => &elements[0],
-                    element => element,
-                };
-                let Frame::Bulk(element) = element else { panic!("{reply:?}") };
-                book.queues.borrow_mut().popped.push(element.clone());
-            }
-            Some(Frame::Nil) => {}
-            Some(frame) if is_not_applied(&frame) => {
-                env.clock.sleep(Duration::from_millis(100)).await;
-            }
-            Some(Frame::Error(_)) => book.queues.borrow_mut().doubtful += 1,
-            Some(other) => panic!("{other:?}"),
-            None => {
-                book.queues.borrow_mut().doubtful += 1;
-                connection = Connection::open(&env, &addr).await;
-            }
-        }
-    }
-    book.at_work.set(book.at_work.get() - 1);
-}
-
-fn fail_leader(sim: &mut Sim, fault: Fault) {
-    sim.run_for(Duration::from_millis(700));
-    let Some(leader) = sim.leader() else { return };
-    let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    if fault == Fault::Killed {
-        sim.stop(leader, Kill::Process);
-        sim.run_for(Duration::from_millis(900));
-        sim.start(leader);
-    } else {
-        others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
-        sim.run_for(Duration::from_millis(1_200));
-        others.iter().for_each(|other| sim.heal_both_ways(leader, *other));
-    }
-}
-
-/// Makes leaders fail one after the other, and checks what became of the elements.
-fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> (Queues, Vec<Violation>) {
-    let grows = fault == Fault::Growth;
-    let mut sim = match grows {
-        true => growable(seed, engine, shards, |_, _| ()),
-        false => Sim::of_three(seed, engine, shards, |_, _| ()),
-    };
-    let keys = ["first", if shards == 0 && !grows { "second" } else { "{first}second" }];
-    let book = Book { keys, ..Book::default() };
-    sim.look_at("first");
-    for number in 1..=3 {
-        let addr = sim.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
-        let start = |sim: &mut Sim, run: Box<dyn FnOnce(Env) -> Task>| {
-            let host = sim.world.add_host("a client of queues");
-            sim.world.start(host, move |env| -> Task {
-                let task = run(env);
-                Box::pin(async move {
-                    task.await;
-                    std::future::pending::<()>().await;
-                })
-            });
-        };
-        let (at, of) = (addr.clone(), book.clone());
-        start(&mut sim, Box::new(move |env| Box::pin(produce(env, at, number.to_string(), of))));
-        for _ in 0..WORKERS {
-            book.at_work.set(book.at_work.get() + 1);
-            let (at, of) = (addr.clone(), book.clone());
-            start(&mut sim, Box::new(move |env| Box::pin(work(env, at, of))));
-        }
-    }
-    match fault {
-        Fault::Growth => grow_under_faults(seed, &mut sim, |sim| sim, Sim::run_for),
-        _ => (0..4).for_each(|_| fail_leader(&mut sim, fault)),
-    }
-    sim.run_for(Duration::from_secs(1));
-    book.is_over.set(true);
-    sim.until("all have stopped", |_| book.at_work.get() == 0);
-    sim.until("one leads", |sim| sim.leader().is_some());
-    for queue in book.keys {
-        let (Frame::Array(left), _) = sim.ask(1, &["LRANGE", queue, "0", "-1"]) else { panic!() };
-        let text = |frame: Frame| match frame {
-            Frame::Bulk(text) => text,
-            other => panic!("{other:?}"),
-        };
-        book.queues.borrow_mut().left.extend(left.into_iter().map(text));
-    }
-    let queues = book.queues.take();
-    let violations = check(&queues);
-    (queues, violations)
-}
-
-#[test]
-fn each_element_is_popped_once_and_none_is_lost_while_leaders_change() {
-    for (seed, engine, shards, fault) in [
-        (1, EngineKind::Memory, 0, Fault::CutOff),
-        (1, EngineKind::Memory, 0, Fault::Killed),
-        (2, EngineKind::Disk, 0, Fault::CutOff),
-        (3, EngineKind::Memory, 2, Fault::CutOff),
-        (4, EngineKind::Disk, 2, Fault::Killed),
-        (5, EngineKind::Memory, 0, Fault::Growth),
-    ] {
-        let (queues, violations) = play(seed, engine, shards, fault);
-        assert_eq!(violations, [], "{engine:?}, {shards} shards, {fault:?}");
-        assert!(queues.popped.len() > 50, "{} of {}", queues.popped.len(), queues.pushed.len());
-    }
-}
-
 /// Elements that are left of two, when `fault` befalls the leader that has popped one of them for a
 /// client whose node does not know it yet.
 fn left_of_two(seed: u64, fault: Fault) -> Frame {
@@ -226,8 +68,13 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
     let behind = leader % 3 + 1;
     let waiting = sim.begin(behind, &[&["BLPOP", "q", "0"]]);
     sim.run_for(Duration::from_millis(300));
+    // Cut the link after the client is confirmed, when the leader appends the entry.
+    let (node, last) = (sim.node(leader), sim.status(leader).log_last);
+    let push = sim.begin(leader, &[&["RPUSH", "q", "first", "second"]]);
+    sim.world.run_until_or(sim.world.now() + LONG, || node.status().log_last > last);
+    drop(node);
     sim.cut_both_ways(leader, behind);
-    assert_eq!(sim.ask(leader, &["RPUSH", "q", "first", "second"]).0, Frame::Int(2));
+    assert_eq!(sim.answers(push)[0].0, Frame::Int(2));
     sim.until("it has popped one", |sim| {
         let next = sim.status((leader + 1) % 3 + 1);
         next.applied == sim.status(leader).applied && next.applied > sim.status(behind).applied

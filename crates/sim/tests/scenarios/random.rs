@@ -34,7 +34,7 @@ pub(crate) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Verdict
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
+pub(crate) fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict) {
     let given = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let first = given("QUORATE_TEST_SEED").unwrap_or(0);
     for seed in first..first + given("QUORATE_TEST_SEEDS").unwrap_or(count) {

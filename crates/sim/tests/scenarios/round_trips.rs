@@ -162,7 +162,8 @@ fn a_waiting_client_is_answered_with_the_commit_of_the_push_and_before_a_later_p
     );
     for engine in ENGINES {
         let (mut sim, [leader, follower]) = apart(engine);
-        for (node, of_a_write) in [(leader, 1.0), (follower, 2.0)] {
+        // Confirming a follower's client adds one round trip to the two of a forwarded write.
+        for (node, expected) in [(leader, 1.0), (follower, 3.0)] {
             for lines in [
                 ["RPUSH q a", "LPOP q"],
                 ["RPUSH q a", "LINDEX q 0"],
@@ -176,7 +177,7 @@ fn a_waiting_client_is_answered_with_the_commit_of_the_push_and_before_a_later_p
                     assert_eq!(replies, [Frame::Int(1), Frame::Nil], "{lines:?}");
                     took
                 });
-                assert!(count < of_a_write + SLACK, "{engine:?}, node {node}, {lines:?}: {count}");
+                assert!(count < expected + SLACK, "{engine:?}, node {node}, {lines:?}: {count}");
             }
         }
     }
@@ -287,8 +288,8 @@ fn clients_are_served_by_age_when_one_takes_several_elements_or_those_of_another
 
 /// The elements that are left of two, which are pushed for one client in entries of their own.
 fn left_of_two_pushes() -> Frame {
-    let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
-    let waiting = sim.begin(follower, &[&["BLPOP", "q", "0"]]);
+    let (mut sim, [leader, _]) = apart(EngineKind::Memory);
+    let waiting = sim.begin(leader, &[&["BLPOP", "q", "0"]]);
     sim.run_for(Duration::from_millis(700));
     let pushes =
         sim.begin_in_parts(leader, &[&["RPUSH", "q", "a"], &["RPUSH", "q", "b"]], ROUND_TRIP / 3);

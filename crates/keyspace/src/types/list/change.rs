@@ -34,12 +34,21 @@ fn popped(end: End) -> Event {
 /// LPUSH, RPUSH, LPUSHX, RPUSHX key element [element ...].
 pub(super) fn push(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if matches!(id, Id::Lpush | Id::Lpushx) { End::Left } else { End::Right };
-    let mut list = Editing::open(on, args.at(1))?;
+    let list = Editing::open(on, args.at(1))?;
     if list.len() == 0 && matches!(id, Id::Lpushx | Id::Rpushx) {
         return Ok(Reply::Int(0));
     }
-    for element in args.iter_from(2) {
-        list.push(on, end, element)?;
+    push_all(on, list, end, args.iter_from(2))
+}
+
+fn push_all(
+    on: &mut Applying<'_>,
+    mut list: Editing<'_>,
+    end: End,
+    elements: impl Iterator<Item: AsRef<[u8]>>,
+) -> Outcome {
+    for element in elements {
+        list.push(on, end, element.as_ref())?;
     }
     let count = list.len();
     list.close_as(on, pushed(end))?;
@@ -156,15 +165,26 @@ pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let is_new = on.store.format() >= LREM_FORMAT;
     let count = if is_new { negatable(args.at(2))? } else { number::parse_or_error(args.at(2))? };
-    let mut list = Editing::open(on, args.at(1))?;
     let end = if count < 0 { End::Right } else { End::Left };
     let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    let (removed, len) = (places(on, &list, end, args.at(3), most)?, list.len());
+    remove(on, args.at(1), end, args.at(3), most).map(length)
+}
+
+/// Removes the `most` elements nearest to `end` that equal `wanted`, and returns their number.
+fn remove(
+    on: &mut Applying<'_>,
+    key: &[u8],
+    end: End,
+    wanted: &[u8],
+    most: u64,
+) -> Result<u64, Stop> {
+    let mut list = Editing::open(on, key)?;
+    let (removed, len) = (places(on, &list, end, wanted, most)?, list.len());
     if removed.is_empty() {
-        return Ok(Reply::Int(0));
+        return Ok(0);
     }
     // The longest run stays where it is, so no more elements are moved than were searched.
-    let choices = if is_new { usize::MAX } else { 1 };
+    let choices = if on.store.format() >= LREM_FORMAT { usize::MAX } else { 1 };
     let stays = runs(&removed, len).take(choices).max_by_key(|run| run.end - run.start);
     let stays = stays.unwrap_or_default();
     for (end, count) in [(End::Left, stays.start), (End::Right, len - stays.end)] {
@@ -176,7 +196,7 @@ pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
     }
     list.close_as(on, Event::list("lrem"))?;
-    Ok(length(removed.len() as u64))
+    Ok(removed.len() as u64)
 }
 
 /// LTRIM key start stop.
@@ -258,6 +278,27 @@ pub(super) fn bmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     patience?;
     lmpop(on, 2, args)
+}
+
+/// LIST.RETURN key LEFT | RIGHT element [element ...]: undoes a pop that no client received.
+pub(super) fn return_elements(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let end = End::parse(args.at(2)).ok_or_else(Reply::syntax)?;
+    let list = Editing::open(on, args.at(1))?;
+    push_all(on, list, end, args.iter_from(3))
+}
+
+/// LIST.UNMOVE source destination LEFT | RIGHT LEFT | RIGHT element: undoes a move that no client
+/// received. Does nothing if another client has taken the element from the destination.
+pub(super) fn unmove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
+    let (from, to) = (end(3)?, end(4)?);
+    // Check the source's type first, so that an error leaves the element in the destination.
+    Editing::open(on, args.at(1))?;
+    if remove(on, args.at(2), to, args.at(5), 1)? == 0 {
+        return Ok(Reply::Int(0));
+    }
+    let source = Editing::open(on, args.at(1))?;
+    push_all(on, source, from, args.iter_from(5))
 }
 
 /// The arguments of LMPOP.

@@ -15,6 +15,7 @@ use super::request::Request;
 use super::sharing::Sharing;
 use super::view::Order;
 use crate::context::applying::Applying;
+use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
 /// Stands for new entries, in place of an ID.
@@ -200,6 +201,36 @@ fn deliver_again(
         sharing.give(on, id, Some(old), new)?;
     }
     Ok(Reply::Array(told))
+}
+
+/// STREAM.RETURN key first last count group consumer ACK | NOACK: undoes a read of new entries that
+/// no client received. Does nothing if that could deliver an entry twice: if the group has read
+/// later entries, or if one of the entries was claimed, read again or acknowledged.
+pub(super) fn return_entries(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let range = Range::parse(args.at(2), args.at(3))?;
+    let entries = number::parse_or_error(args.at(4))?.unsigned_abs();
+    let mut stream = Editing::open(on, args.at(1))?;
+    let sharing = group_of(on, &stream, args.at(5))?.filter(|it| it.group.last == range.last);
+    let Some(mut sharing) = sharing else { return Ok(Reply::Int(0)) };
+    if args.at(7) != b"NOACK" {
+        let consumer = sharing.find(on, args.at(6))?.map(|consumer| consumer.number);
+        let is_untouched = |it: &Pending| Some(it.consumer) == consumer && it.count == 1;
+        let group = sharing.group.number;
+        let pending = sharing.groups(on).pending_in(group, range, usize::MAX, is_untouched)?;
+        if pending.len() as u64 != entries {
+            return Ok(Reply::Int(0));
+        }
+        for (id, pending) in pending {
+            sharing.forget(on, id, pending)?;
+        }
+    }
+    sharing.group.last = range.first.previous().unwrap_or(StreamId::MIN);
+    sharing.group.read = sharing.group.read.and_then(|read| read.checked_sub(entries));
+    sharing.close(on)?;
+    // Rewriting the key's record wakes the clients that are blocked on this group.
+    stream.change();
+    stream.close(on)?;
+    Ok(count(entries))
 }
 
 /// XACK key group id [id ...].

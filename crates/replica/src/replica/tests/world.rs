@@ -330,7 +330,7 @@ impl World {
         }
         busy |= self.replica.apply_queued().unwrap();
         self.heed();
-        busy |= self.replica.advance_tickets() | self.replica.advance_users();
+        busy |= self.replica.advance_tickets(cx) | self.replica.advance_users();
         busy |= self.replica.announce_commit();
         busy |= self.replica.serve_reads().unwrap();
         busy |= self.replica.pass_reads(cx);

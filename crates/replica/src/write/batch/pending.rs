@@ -340,7 +340,10 @@ impl Writes {
     }
 
     /// All sent batches for which `fits` holds, with their numbers.
-    pub(crate) fn take_sent(&mut self, fits: impl Fn(&Sent) -> bool) -> Vec<(u64, Sent)> {
+    pub(crate) fn take_sent(
+        &mut self,
+        mut fits: impl FnMut(&mut Sent) -> bool,
+    ) -> Vec<(u64, Sent)> {
         let taken: Vec<_> = self.sent.extract_if(.., |_, sent| fits(sent)).collect();
         self.pending_bytes -= taken.iter().map(|(_, sent)| sent.batch.parts.len()).sum::<usize>();
         taken

@@ -83,8 +83,10 @@ impl Net for Walled {
 }
 
 impl Tasks for Walled {
-    fn spawn(&self, _: Task) {
-        panic!("the front-end starts no tasks");
+    /// The only task of the front-end cancels a closed connection's pop, which the fake member does
+    /// without delay.
+    fn spawn(&self, mut task: Task) {
+        assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }
     fn lane(&self, _: &str) -> Box<dyn Lane> {
         Box::new(Deferred)

@@ -27,6 +27,8 @@ const WAITING: u8 = 2;
 const INVALIDATION: u8 = 3;
 const RESOLVED: u8 = 4;
 const RETIRED: u8 = 5;
+const PROBE: u8 = 6;
+const DISCONNECT: u8 = 7;
 /// The tag of a response that contains a reply. The tags of failed requests start at 10.
 const REPLY: u8 = 0;
 
@@ -64,6 +66,8 @@ pub(super) enum RemoteEvent {
     Invalidation(Option<Vec<Bytes>>),
     Resolved(OwnedArgs),
     Retired,
+    Probe,
+    Disconnect,
 }
 
 /// Flow control data for a large response, which counts against the memory limits until the client
@@ -169,6 +173,8 @@ impl RemoteEvent {
                 });
             }
             Self::Retired => out.push(RETIRED),
+            Self::Probe => out.push(PROBE),
+            Self::Disconnect => out.push(DISCONNECT),
             Self::Invalidation(keys) => {
                 out.push(INVALIDATION);
                 put_option(out, keys.as_ref(), |out, keys| {
@@ -201,6 +207,8 @@ impl RemoteEvent {
             }
             RESOLVED => Self::Resolved(OwnedArgs::new(read_list(reader, read_copy)?)),
             RETIRED => Self::Retired,
+            PROBE => Self::Probe,
+            DISCONNECT => Self::Disconnect,
             tag => return Err(DecodeError::Tag(tag.into())),
         })
     }

@@ -14,13 +14,15 @@ use std::task::{Context, Poll};
 
 use quorate_api::Error;
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
+use quorate_api::delivery::{Presence, Recipient};
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
+use tokio::sync::oneshot;
 
 use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent, RemoteReport};
 use super::pump::{LARGE_BYTES, Pump};
 use super::request_codec::RouterMessage;
 use crate::router::exchange::{
-    BoxedRequest, Event, Exchange, Request, Reservation, Response, SessionId,
+    BoxedRequest, Caller, Event, Exchange, Request, Reservation, Response, SessionId,
 };
 
 /// The member stops reading from the connection while this many bytes of requests are waiting to be
@@ -46,6 +48,8 @@ pub(super) struct MemberEnd {
     /// sent.
     invalidations: Vec<Reservation>,
     flushes: Arc<AuditBuffer>,
+    /// The checks of blocked clients that the router has not answered yet, oldest first.
+    probes: VecDeque<oneshot::Sender<bool>>,
     /// The next message to the router. Its events are added just before it is sent.
     next_message: MemberMessage,
     last_report: Option<RemoteReport>,
@@ -90,6 +94,36 @@ impl Sink for AuditBuffer {
     }
 }
 
+/// A proxy for a blocked client on the router's node.
+#[derive(Debug)]
+struct RemoteRecipient {
+    session: SessionId,
+    exchange: Weak<Exchange>,
+}
+
+impl RemoteRecipient {
+    fn send(&self, event: Event) {
+        if let Some(exchange) = self.exchange.upgrade() {
+            exchange.update_and_wake(|state| {
+                state.events.push((self.session, event));
+                state.router_waker.take()
+            });
+        }
+    }
+}
+
+impl Recipient for RemoteRecipient {
+    fn check(&self) -> Presence {
+        let (sender, answer) = oneshot::channel();
+        self.send(Event::Probe(sender));
+        Presence::Asked(answer)
+    }
+
+    fn disconnect(&self) {
+        self.send(Event::Disconnect);
+    }
+}
+
 impl MemberEnd {
     pub(super) fn new(pump: Pump<RouterMessage>, exchange: Arc<Exchange>) -> Self {
         let flushes = Arc::new(AuditBuffer {
@@ -104,6 +138,7 @@ impl MemberEnd {
             sending: 0..0,
             invalidations: Vec::new(),
             flushes,
+            probes: VecDeque::new(),
             next_message: MemberMessage::default(),
             last_report: None,
             has_announced_leaving: false,
@@ -150,12 +185,9 @@ impl MemberEnd {
         match message {
             RouterMessage::Work { released_tickets, mut batch } => {
                 released_tickets.iter().for_each(|ticket| drop(self.reservations.remove(ticket)));
-                for (_, request) in &mut batch.requests {
-                    if let Request::Boxed(boxed) = request
-                        && let BoxedRequest::Caller(caller) = &mut **boxed
-                        && let Some(sender) = &mut caller.sender
-                    {
-                        sender.audit = Audit::new(Arc::<AuditBuffer>::clone(&self.flushes));
+                for (session, request) in &mut batch.requests {
+                    if let Request::Boxed(boxed) = request {
+                        self.attach_proxy(*session, boxed);
                     }
                 }
                 self.next_message.batches += 1;
@@ -165,6 +197,13 @@ impl MemberEnd {
                     state.relay_waker.take()
                 });
             }
+            RouterMessage::Presence(answers) => {
+                let answered = self.probes.drain(..answers.len().min(self.probes.len()));
+                for (probe, is_present) in answered.zip(answers) {
+                    // Nobody awaits the answer if the blocking command has ended meanwhile.
+                    probe.send(is_present).unwrap_or(());
+                }
+            }
             RouterMessage::Rest if self.has_announced_leaving => {}
             RouterMessage::Rest => self.pump.connection.rest(),
             RouterMessage::Wake => {
@@ -172,6 +211,21 @@ impl MemberEnd {
                 self.next_message.answers_probe = true;
                 self.last_report = None;
             }
+        }
+    }
+
+    /// Adds the proxy through which the member reaches the client or audit log of the router's
+    /// node.
+    fn attach_proxy(&self, session: SessionId, request: &mut BoxedRequest) {
+        match request {
+            BoxedRequest::Caller(Caller { sender: Some(sender), .. }) => {
+                sender.audit = Audit::new(Arc::<AuditBuffer>::clone(&self.flushes));
+            }
+            BoxedRequest::Recipient(recipient) => {
+                let exchange = Arc::downgrade(&self.exchange);
+                *recipient = Some(Arc::new(RemoteRecipient { session, exchange }));
+            }
+            _ => {}
         }
     }
 
@@ -243,6 +297,11 @@ impl MemberEnd {
             }
             Event::Resolved(ids) => RemoteEvent::Resolved(ids),
             Event::Retired => RemoteEvent::Retired,
+            Event::Probe(answer) => {
+                self.probes.push_back(answer);
+                RemoteEvent::Probe
+            }
+            Event::Disconnect => RemoteEvent::Disconnect,
             Event::Waiting(waiting) => RemoteEvent::Waiting(waiting),
             Event::Invalidation(keys, reservation) => {
                 *weight += reservation.bytes;

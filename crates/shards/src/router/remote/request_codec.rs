@@ -26,6 +26,7 @@ const SESSIONS_MAX: usize = 1 << 20;
 const WORK: u8 = 1;
 const REST: u8 = 2;
 const WAKE: u8 = 3;
+const PRESENCE: u8 = 4;
 
 const CALL: u8 = 1;
 const CALLER: u8 = 2;
@@ -38,6 +39,7 @@ const TRACK_KEYS: u8 = 8;
 const TRACK_PREFIXES: u8 = 9;
 const HEAR_OWN_WRITES: u8 = 10;
 const END_TRACKING: u8 = 11;
+const RECIPIENT: u8 = 12;
 
 #[derive(Debug)]
 pub(super) enum RouterMessage {
@@ -48,6 +50,8 @@ pub(super) enum RouterMessage {
     Rest,
     /// Resumes heartbeats on an idle connection, and asks the member to confirm that it is alive.
     Wake,
+    /// Answers the member's oldest unanswered probes: whether each client is connected.
+    Presence(Vec<bool>),
 }
 
 /// Returns whether `request` may be sent to a remote member. Only the member's own node may set the
@@ -65,6 +69,11 @@ impl RouterMessage {
             Self::Work { released_tickets, batch } => (released_tickets, batch),
             Self::Rest => return vec![REST],
             Self::Wake => return vec![WAKE],
+            Self::Presence(answers) => {
+                let mut out = vec![PRESENCE];
+                put_list(&mut out, answers, |out, is_present| out.push((*is_present).into()));
+                return out;
+            }
         };
         let mut out = Vec::with_capacity(batch.weight);
         out.push(WORK);
@@ -95,6 +104,7 @@ impl RouterMessage {
             },
             REST => Self::Rest,
             WAKE => Self::Wake,
+            PRESENCE => Self::Presence(read_list(reader, Reader::bool)?),
             tag => return Err(DecodeError::Tag(tag.into())),
         };
         reader.end().map(|()| message)
@@ -165,6 +175,7 @@ fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
             put_option(out, idempotency.as_ref(), put_idempotency);
         }
         BoxedRequest::CutShort => out.push(CUT_SHORT),
+        BoxedRequest::Recipient(_) => out.push(RECIPIENT),
         BoxedRequest::Close => out.push(CLOSE),
         BoxedRequest::BeginTracking => out.push(BEGIN_TRACKING),
         BoxedRequest::TrackKeys(keys) => {
@@ -203,6 +214,7 @@ fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
             BoxedRequest::Transact(scope, Transaction { watches, calls, idempotency })
         }
         CUT_SHORT => BoxedRequest::CutShort,
+        RECIPIENT => BoxedRequest::Recipient(None),
         CLOSE => BoxedRequest::Close,
         BEGIN_TRACKING => BoxedRequest::BeginTracking,
         TRACK_KEYS => BoxedRequest::TrackKeys(OwnedArgs::new(read_list(reader, Reader::bytes)?)),

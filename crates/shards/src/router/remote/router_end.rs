@@ -14,9 +14,11 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use quorate_api::Answer;
 use quorate_api::audit::{Audit, Outcome};
+use quorate_api::delivery::{Presence, Recipient};
 
-use super::event_codec::{MemberMessage, RemoteEvent};
+use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent};
 use super::pump::Pump;
 use super::request_codec::{self, RouterMessage};
 use crate::router::exchange::{
@@ -47,6 +49,10 @@ pub(super) struct RouterEnd {
     /// generation.
     outstanding: BTreeMap<(usize, u64), usize>,
     tracking: BTreeSet<(usize, u64)>,
+    /// The client of each open session that has sent a blocking pop.
+    recipients: BTreeMap<(usize, u64), Arc<dyn Recipient>>,
+    /// The unsent answers to the member's questions whether these clients are connected.
+    presence: Vec<bool>,
     /// The size of each sent batch that the remote member has not acknowledged yet, oldest first.
     unacknowledged: VecDeque<usize>,
     /// The ticket numbers of the large responses that this node has delivered or discarded. The
@@ -77,6 +83,8 @@ impl RouterEnd {
             mode: Mode::Active,
             outstanding: BTreeMap::new(),
             tracking: BTreeSet::new(),
+            recipients: BTreeMap::new(),
+            presence: Vec::new(),
             unacknowledged: VecDeque::new(),
             released_tickets: Vec::new(),
             audit: Audit::default(),
@@ -101,6 +109,10 @@ impl RouterEnd {
     ) -> Poll<io::Result<()>> {
         while let Some(message) = self.pump.receive(cx, MemberMessage::decode)? {
             self.on_message(exchange, message);
+        }
+        if !self.presence.is_empty() {
+            let answers = RouterMessage::Presence(std::mem::take(&mut self.presence));
+            self.pump.connection.send(answers.encode());
         }
         if (self.is_leaving && self.outstanding.is_empty()) || exchange.lock().is_router_closed {
             return Poll::Ready(Ok(()));
@@ -175,7 +187,11 @@ impl RouterEnd {
             }
             Some(BoxedRequest::BeginTracking) => _ = self.tracking.insert(session),
             Some(BoxedRequest::EndTracking) => _ = self.tracking.remove(&session),
+            Some(BoxedRequest::Recipient(Some(recipient))) => {
+                self.recipients.insert(session, Arc::clone(recipient));
+            }
             Some(BoxedRequest::Close) => {
+                self.recipients.remove(&session);
                 self.outstanding.remove(&session);
                 self.tracking.remove(&session);
             }
@@ -201,7 +217,7 @@ impl RouterEnd {
         let events = message
             .events
             .into_iter()
-            .map(|(id, event)| (id, self.attach_reservation(exchange, id, event)));
+            .filter_map(|(id, event)| Some((id, self.on_event(exchange, id, event)?)));
         let mut events = Vec::from_iter(events);
         exchange.update_and_wake(|state| {
             if let Some((running, copied_revision)) = message.report {
@@ -213,25 +229,46 @@ impl RouterEnd {
         });
     }
 
-    fn attach_reservation(
+    /// Converts `event` for the router, or returns `None` after handling the event here.
+    fn on_event(
         &mut self,
         exchange: &Arc<Exchange>,
         id: SessionId,
         event: RemoteEvent,
-    ) -> Event {
-        let (answer, execution_time, large) = match event {
+    ) -> Option<Event> {
+        Some(match event {
             RemoteEvent::Answer { answer, execution_time, large } => {
-                (answer, execution_time, large)
+                let response = self.on_answer(exchange, id, answer, large);
+                Event::Answer(Response { execution_time, ..response })
             }
-            RemoteEvent::Resolved(ids) => return Event::Resolved(ids),
-            RemoteEvent::Retired => return Event::Retired,
-            RemoteEvent::Waiting(waiting) => return Event::Waiting(waiting),
+            RemoteEvent::Resolved(ids) => Event::Resolved(ids),
+            RemoteEvent::Retired => Event::Retired,
+            RemoteEvent::Waiting(waiting) => Event::Waiting(waiting),
             // The router delivers an invalidation immediately, so an empty memory reservation is
             // enough.
             RemoteEvent::Invalidation(keys) => {
-                return Event::Invalidation(keys, Signal::new(exchange, 0).reserve(0));
+                Event::Invalidation(keys, Signal::new(exchange, 0).reserve(0))
             }
-        };
+            RemoteEvent::Probe => {
+                let presence = self.recipients.get(&session_key(id)).map(|client| client.check());
+                self.presence.push(matches!(presence, Some(Presence::Known(true))));
+                return None;
+            }
+            RemoteEvent::Disconnect => {
+                self.recipients.get(&session_key(id))?.disconnect();
+                return None;
+            }
+        })
+    }
+
+    /// Counts a response as received, and reserves memory for the response if it is `large`.
+    fn on_answer(
+        &mut self,
+        exchange: &Arc<Exchange>,
+        id: SessionId,
+        answer: Answer,
+        large: Option<LargeResponse>,
+    ) -> Response {
         if let Entry::Occupied(mut outstanding) = self.outstanding.entry(session_key(id)) {
             *outstanding.get_mut() -= 1;
             if *outstanding.get() == 0 {
@@ -239,17 +276,17 @@ impl RouterEnd {
             }
         }
         let Some(large) = large else {
-            return Event::Answer(Response { execution_time, ..answer.into() });
+            return answer.into();
         };
         if large.is_read
             && let Err(error) = exchange.check_space(large.bytes)
         {
             self.pump.free(answer);
             self.released_tickets.push(large.ticket);
-            return Event::Answer(Response { execution_time, ..Err(error).into() });
+            return Err(error).into();
         }
         let reservation = Signal::reserve_and_notify(exchange, large.ticket, large.bytes);
-        Event::Answer(Response { execution_time, reservation: Some(reservation), ..answer.into() })
+        Response { reservation: Some(reservation), ..answer.into() }
     }
 }
 

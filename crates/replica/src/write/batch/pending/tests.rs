@@ -50,7 +50,13 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
         let batch = writes.pop().unwrap();
         writes.insert_sent(
             number,
-            Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() },
+            Sent {
+                leader: NodeId(2),
+                term: Term(1),
+                batch,
+                since: Mono::default(),
+                has_timed_out: false,
+            },
         );
     };
     (1..=4).for_each(|number| send(&mut writes, number));
@@ -81,7 +87,16 @@ fn bytes_on_their_way_count_until_they_are_answered() {
     push(&mut writes, &vec![0; PENDING_BYTES_MAX + 1]);
     assert!(writes.is_full(u64::MAX));
     let batch = writes.pop().unwrap();
-    writes.insert_sent(1, Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() });
+    writes.insert_sent(
+        1,
+        Sent {
+            leader: NodeId(2),
+            term: Term(1),
+            batch,
+            since: Mono::default(),
+            has_timed_out: false,
+        },
+    );
     assert!(writes.is_full(u64::MAX));
     assert!(writes.remove_sent(1).is_some());
     assert!(!writes.is_full(u64::MAX));
@@ -125,7 +140,16 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     place(&mut writes, Side::Before, b"before the second");
     let batch = writes.pop().unwrap();
     assert_eq!(batch.waiters.len(), 4);
-    writes.insert_sent(3, Sent { leader: NodeId(2), term: Term(2), batch, since: Mono::default() });
+    writes.insert_sent(
+        3,
+        Sent {
+            leader: NodeId(2),
+            term: Term(2),
+            batch,
+            since: Mono::default(),
+            has_timed_out: false,
+        },
+    );
     assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
     let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
@@ -299,7 +323,13 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     let first = writes.number_forward(7 << 32, &batch);
     writes.insert_sent(
         first,
-        Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() },
+        Sent {
+            leader: NodeId(2),
+            term: Term(1),
+            batch,
+            since: Mono::default(),
+            has_timed_out: false,
+        },
     );
     let counts = |sent: Option<Sent>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
     // The refusal of the last two overtakes the entries with the first three.

@@ -242,7 +242,8 @@ impl Client {
         match reply {
             Ok(reply) => queues.popped.extend(reply.split(' ').nth(1).map(str::to_owned)),
             Err(Outcome::NotApplied(_)) => {}
-            Err(_) => queues.doubtful += 1,
+            // Any node may have died, at a time that this client does not know.
+            Err(_) => queues.interrupted_at.push(quorate_sim::world::SimTime(u64::MAX)),
         }
     }
 

@@ -1,0 +1,60 @@
+//! Implements the library's duties of [`quorate_api::delivery`], which make a blocking pop
+//! cancel-safe: if the caller drops the future or times out, the element returns to its key.
+
+use std::sync::Arc;
+
+use quorate_api::delivery::{Pop, Presence, Recipient, Undelivered};
+use quorate_api::{Reply, Session};
+use quorate_env::Env;
+use tokio::sync::{Notify, watch};
+
+/// The caller's end of a delivery. Dropping the receipt without [`Receipt::confirm`] means that the
+/// caller will never see the reply.
+pub(crate) struct Receipt(watch::Sender<bool>);
+
+impl Receipt {
+    /// Reports that the caller has taken the reply.
+    pub(crate) fn confirm(self) {
+        self.0.send_replace(true);
+    }
+}
+
+/// The node's end of a delivery.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    pop: Option<Pop>,
+    has_received: watch::Receiver<bool>,
+    /// Notified when the node stops making the caller wait for the outcome of its command.
+    pub(crate) timed_out: Notify,
+}
+
+impl Caller {
+    /// Creates both ends of the delivery for a blocking command.
+    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, Receipt) {
+        let (receipt, has_received) = watch::channel(false);
+        (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), Receipt(receipt))
+    }
+
+    /// Returns the elements of `reply`, or of the command that is outstanding in `session`, unless
+    /// the caller confirms that it has received them.
+    pub(crate) async fn settle(&self, env: &Env, session: &mut dyn Session, reply: Option<Reply>) {
+        let Some(pop) = self.pop.clone() else { return };
+        let mut undelivered = Undelivered::default();
+        match reply {
+            Some(_) if self.has_received.clone().wait_for(|it| *it).await.is_ok() => return,
+            Some(reply) => undelivered.popped.extend(pop.popped(&reply)),
+            None => undelivered.outstanding = Some(pop),
+        }
+        undelivered.reclaim(session, |pause| env.clock.sleep(pause)).await;
+    }
+}
+
+impl Recipient for Caller {
+    fn check(&self) -> Presence {
+        Presence::Known(self.has_received.has_changed().is_ok())
+    }
+
+    fn disconnect(&self) {
+        self.timed_out.notify_one();
+    }
+}

@@ -1,0 +1,104 @@
+//! Holds a finished entry until the blocked clients that it pops for are confirmed (see
+//! [`crate::tickets::probes`]), and then proposes or discards the entry. The leader builds no other
+//! entry meanwhile, because the draft may depend on the state that precedes it.
+
+use std::task::Context;
+
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Group, Index, ProposeError, Term};
+use quorate_env::Mono;
+use quorate_env::clock::Sleep;
+
+use super::trial::{Made, Served};
+use crate::replica::Replica;
+use crate::write::batch::Taken;
+
+/// How the leader determined the contents of a draft.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// From the arguments of the writes. `cleans`: housekeeping is due.
+    Arguments { cleans: bool },
+    /// By a trial execution. `is_killed`: SCRIPT KILL was acknowledged during the trial.
+    Trial { is_killed: bool },
+}
+
+/// An entry that is complete but not proposed.
+pub(crate) struct Draft {
+    taken: Taken,
+    made: Made,
+    source: Source,
+    /// The tickets of all attempts in the entry.
+    tickets: Vec<u64>,
+    /// The log entry that the draft must follow.
+    last: Option<(Index, Term)>,
+    /// When the draft stops waiting for confirmations.
+    deadline: Mono,
+    timer: Option<Sleep>,
+}
+
+impl Replica {
+    /// Proposes `made` as soon as its blocked clients are confirmed. Returns false if the log
+    /// cannot accept the entry yet.
+    pub(super) fn submit_draft(&mut self, taken: Taken, made: Made, source: Source) -> bool {
+        let tickets = [&taken.attempts.tickets[..], &made.served.carried].concat();
+        let last = self.group().map(Group::last);
+        let deadline = self.tickets.probe(&mut self.local, &tickets);
+        let draft = Draft { taken, made, source, tickets, last, deadline, timer: None };
+        // A waiting draft needs another iteration of the event loop, which starts its timer.
+        self.settle_draft(draft) || self.draft.is_some()
+    }
+
+    /// Checks the waiting draft again. Returns true if the leader can build the next entry.
+    pub(super) fn poll_draft(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(mut draft) = self.draft.take() else { return false };
+        let timer = draft.timer.get_or_insert_with(|| self.env.clock.sleep_until(draft.deadline));
+        if timer.as_mut().poll(cx).is_ready() {
+            draft.deadline = Mono::default();
+        }
+        self.settle_draft(draft)
+    }
+
+    fn settle_draft(&mut self, draft: Draft) -> bool {
+        let queue = &mut self.tickets.queue;
+        let may_carry = queue.may_carry(&draft.made.served.carried);
+        if matches!(draft.source, Source::Trial { .. }) {
+            queue.carries_none = !may_carry;
+        }
+        let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
+        let is_confirmed = draft.tickets.iter().all(|ticket| queue.is_confirmed(*ticket));
+        if is_wanted && !is_confirmed && self.now() < draft.deadline {
+            self.draft = Some(draft);
+            return false;
+        }
+        // A full disk may stay full, so propose anyway: that fails, and refuses the clients.
+        let is_accepted = self.group().is_some_and(|group| {
+            matches!(group.accepts(draft.made.entry.len()), Ok(()) | Err(ProposeError::Full))
+        });
+        let is_current = self.group().map(Group::last) == draft.last;
+        if is_wanted && is_confirmed && is_accepted && is_current {
+            self.propose_draft(draft);
+        } else {
+            self.discard_draft(draft);
+        }
+        is_accepted
+    }
+
+    fn propose_draft(&mut self, Draft { mut taken, made, source, .. }: Draft) {
+        if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
+            self.writes.give_back_after(&mut taken, kept, self.local.now());
+        }
+        let Served { carried, has_left, unfit, has_refused } = &made.served;
+        let queue = &mut self.tickets.queue;
+        queue.carry(carried, &mut taken.attempts);
+        queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
+        queue.gives_way = *has_refused;
+        unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
+        self.propose_taken(taken, made, source == Source::Arguments { cleans: true });
+    }
+
+    /// Puts the draft's writes and attempts back, so that the next entry contains them.
+    pub(super) fn discard_draft(&mut self, draft: Draft) {
+        self.give_back(draft.taken, draft.source == Source::Trial { is_killed: true });
+        self.tickets.queue.reserve_unconfirmed(&draft.tickets);
+    }
+}

@@ -1,0 +1,75 @@
+//! Connects a session's blocking pop to its client, and marks the commands whose results must not
+//! be discarded by the ordinary write timeout.
+
+use std::sync::Arc;
+
+use quorate_api::delivery::{Presence, Recipient};
+
+use super::{Pipeline, Scale, Views, Waiter};
+
+#[derive(Debug, Default)]
+pub(super) struct Pops {
+    recipient: Option<Arc<dyn Recipient>>,
+    /// The number of the session's latest blocking pop or return of an element.
+    number: Option<u64>,
+    /// The client has left, and its front-end only waits in order to return an element.
+    is_reclaiming: bool,
+}
+
+impl Pipeline {
+    /// Identifies the client of subsequent blocking commands.
+    pub fn set_recipient(&self, recipient: Arc<dyn Recipient>) {
+        self.0.borrow_mut().pops.recipient = Some(recipient);
+    }
+
+    /// Marks the next command as a blocking pop, or as the return of an element.
+    pub(crate) fn expect_pop(&self, is_return: bool) {
+        let state = &mut *self.0.borrow_mut();
+        state.pops.number = Some(state.base + state.answers.len() as u64);
+        state.pops.is_reclaiming = is_return;
+    }
+}
+
+impl Waiter {
+    /// Returns whether an element could be lost if the command's outcome remained unknown.
+    pub(crate) fn guards_element(&self) -> bool {
+        self.pipeline.0.borrow().pops.number == Some(self.number)
+    }
+
+    /// Checks whether the client is connected. Without a recipient, the session is the client.
+    pub(crate) fn presence(&self) -> Presence {
+        let state = self.pipeline.0.borrow();
+        match &state.pops.recipient {
+            Some(recipient) if !state.is_abandoned => recipient.check(),
+            _ => Presence::Known(!state.is_abandoned),
+        }
+    }
+
+    /// Disconnects the client without answering its command. Returns whether a front-end still
+    /// awaits the answer in order to return a popped element.
+    pub(crate) fn disconnect_client(&self) -> bool {
+        let state = &mut *self.pipeline.0.borrow_mut();
+        if let Some(recipient) = &state.pops.recipient
+            && !std::mem::replace(&mut state.pops.is_reclaiming, true)
+        {
+            recipient.disconnect();
+        }
+        state.pops.is_reclaiming && !state.is_abandoned
+    }
+
+    /// Creates a waiter without a client. It takes this waiter's position in a batch, because
+    /// answers are matched to waiters by position.
+    pub(crate) fn placeholder(&self) -> Self {
+        let pipeline = Pipeline::default();
+        let mut state = pipeline.0.borrow_mut();
+        state.is_abandoned = true;
+        state.answers.push_back(None);
+        if self.is_placed() {
+            state.place(self.kind, &Views::default());
+        } else {
+            state.begin(self.kind, 0);
+        }
+        drop(state);
+        Self::new(&pipeline, 0, self.kind, self.is_placed().then(|| Scale::default().put(0)))
+    }
+}

@@ -1,0 +1,124 @@
+//! Registers the blocked commands of all nodes in the leader's queue, and removes them again.
+
+use bytes::Bytes;
+use quorate_consensus::codec::{DecodeError, Reader};
+use quorate_consensus::{NodeId, Progress};
+
+use super::Tickets;
+use super::clients::Stage;
+use super::message::{TicketEpoch, TicketMessage};
+use crate::local::Local;
+
+/// Tickets with their commands: `(ticket | command)*`.
+fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
+    let mut reader = Reader::new(tickets);
+    let mut all = Vec::new();
+    while reader.left() > 0 {
+        all.push((reader.varint()?, reader.bytes()?));
+    }
+    Ok(all)
+}
+
+impl Tickets {
+    /// Calls for the tickets of `node`. This replaces an earlier call.
+    pub(crate) fn call_for_tickets(&mut self, on: &mut Local, node: NodeId) {
+        // In an older cluster format no client waits, and old members would report the frame as
+        // malformed.
+        if !on.keyspace().has_blocking_commands() || !on.is_leading() {
+            return;
+        }
+        let Some(group) = on.group() else { return };
+        let (term, index) = (group.term(), group.last().0);
+        let epoch = self.queue.begin_epoch(node, term, on.machine.keyspace_mut());
+        self.say_about(on, node, index, TicketMessage::Call { epoch, index });
+    }
+
+    /// Calls for the tickets of all members: a new leader has none.
+    pub(crate) fn call_for_all_tickets(&mut self, on: &mut Local) {
+        let members: Vec<_> = on.members().iter().map(|(node, _)| node).collect();
+        members.into_iter().for_each(|node| self.call_for_tickets(on, node));
+    }
+
+    /// A node hands in tickets of its clients.
+    pub(super) fn tickets_handed_in(
+        &mut self,
+        on: &mut Local,
+        from: NodeId,
+        epoch: TicketEpoch,
+        tickets: Bytes,
+    ) {
+        if !on.is_leading() || !self.queue.is_current(from, epoch) {
+            return;
+        }
+        let tickets = match read_tickets(tickets) {
+            Ok(tickets) => tickets,
+            Err(error) => {
+                let member = on.name_of(from);
+                return tracing::warn!(member, from = from.0, %error, "malformed tickets");
+            }
+        };
+        for (ticket, part) in tickets {
+            if let Err(error) = self.queue.enter(ticket, from, &part, on.machine.keyspace_mut()) {
+                let (member, from) = (on.name_of(from), from.0);
+                tracing::warn!(member, from, %error, "a malformed command of a blocked client");
+            }
+        }
+        on.wake();
+    }
+
+    /// Drops a ticket whose client no longer waits, and tells its node the index after which no
+    /// attempt follows.
+    pub(super) fn forget_ticket(
+        &mut self,
+        on: &mut Local,
+        from: NodeId,
+        epoch: TicketEpoch,
+        ticket: u64,
+    ) {
+        if !on.is_leading() || !self.queue.is_current(from, epoch) {
+            return;
+        }
+        // A ticket that has left the queue was answered by an entry that is applied here.
+        let index = match on.group() {
+            Some(group) if self.queue.is_attempted(ticket) => group.last().0,
+            _ => on.applied(),
+        };
+        self.queue.leave(ticket, on.machine.keyspace_mut());
+        self.say_about(on, from, index, TicketMessage::Forgotten { ticket, index });
+    }
+
+    /// This node is no longer the leader. Only it could make attempts for its own clients, so their
+    /// waits can end without a message from the next leader, which a partitioned node would never
+    /// get.
+    pub(crate) fn stop_leading(&mut self, on: &mut Local) {
+        for ticket in self.queue.unattempted(on.node) {
+            self.clients.unregister(ticket);
+        }
+        self.queue.clear(on.machine.keyspace_mut());
+    }
+
+    /// On each tick: suspends attempts for the clients of a member that is silent, or that needs a
+    /// snapshot, which would hide the outcome from it. Their tickets keep their place in the queue.
+    pub(crate) fn pass_over_silent(&mut self, on: &Local) {
+        let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
+        let silent = group.into_iter().flat_map(|group| {
+            let is_away = |it: &Progress| {
+                group.is_silent(it.node) || it.snapshot || !group.reaches_back_to(it.needs_after)
+            };
+            let others = group.progress().into_iter().filter(|it| it.node != on.node);
+            others.filter(is_away).map(|it| it.node)
+        });
+        self.queue.pass_over(silent.collect());
+    }
+
+    /// A member can't be reached, or has died: nothing is removed for its clients until it has
+    /// handed them in again.
+    pub(crate) fn member_lost(&mut self, on: &mut Local, node: NodeId) {
+        self.queue.forget_node(node, on.machine.keyspace_mut());
+        if let Stage::Called { leader, .. } | Stage::With { leader, .. } = self.clients.stage
+            && leader == node
+        {
+            self.clients.stage = Stage::Away;
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Moves the blocked commands of this node's clients through their [`State`]s, and decides how long
+//! the node waits for the outcome of a pop.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_api::delivery::Presence;
+use quorate_api::{Answer, Error, Reply};
+use quorate_consensus::codec::{put_bytes, put_varint};
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
+use quorate_keyspace::{awaited_keys, blocked_on};
+
+use super::Tickets;
+use super::clients::{End, RemoteCheck, Stage, State, Waits};
+use super::message::{TicketEpoch, TicketMessage};
+use crate::availability::shutting_down;
+use crate::entry::{self, Part};
+use crate::local::Local;
+use crate::rights;
+use crate::session::{Pipeline, Waiter};
+
+/// How long a client waits for a majority to decide whether an element was popped for the client.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the node itself waits for that decision, so that the element can be returned.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
+/// Tickets are handed in in frames of about this size.
+const FRAME_BYTES: usize = 256 * 1024;
+
+/// Returns whether the node keeps waiting for the outcome of a pop, or of an element's return, that
+/// has been undecided `since` then. Disconnects a client that has waited too long.
+pub(crate) fn awaits_outcome(on: &Local, waiter: &Waiter, since: Mono) -> bool {
+    let waited = on.now().since(since);
+    if waited <= on.settings.pace.outlasting_election(CLIENT_TIMEOUT) {
+        return true;
+    }
+    waiter.disconnect_client() && waited <= OUTCOME_TIMEOUT
+}
+
+impl Tickets {
+    /// The command of `waiter` has found nothing. `part` is its encoding in the log.
+    pub(super) fn begin_to_wait(
+        &mut self,
+        on: &mut Local,
+        waiter: Waiter,
+        ticket: u64,
+        part: &[u8],
+    ) {
+        if on.availability.is_draining {
+            return on.answer(waiter, Err(shutting_down()));
+        }
+        let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
+            let (spec, args) = (command.spec, parts.args(&command));
+            let keys = awaited_keys(spec, args).count();
+            Some((blocked_on(spec, args)?.patience, args.payload_bytes(), keys))
+        });
+        let Some((patience, bytes, keys)) = blocked_on else {
+            return on.answer(waiter, Ok(Reply::NilArray));
+        };
+        // Check the limit again: commands that arrived together all passed it before any of them
+        // was counted.
+        if let Some(refusal) = self.clients.refusal(bytes, keys) {
+            return on.answer(waiter, refusal);
+        }
+        let until = patience.ends(on.now().0).map(Mono);
+        // Its client may have gone. Then the waiter is just dropped.
+        if !waiter.wait_under(ticket) {
+            return;
+        }
+        self.clients.enter(ticket, waiter, Waits { part, keys, until });
+        match self.clients.stage {
+            Stage::Away => self.ask_for_call(on),
+            Stage::Called { .. } => {}
+            Stage::With { .. } => self.hand_in(on, vec![ticket]),
+        }
+    }
+
+    /// Asks the leader to call for this node's tickets, unless it has called already or was asked a
+    /// moment ago.
+    fn ask_for_call(&mut self, on: &mut Local) {
+        if self.clients.asks_again(on.now())
+            && let Some(leader) = on.leader()
+        {
+            self.say(on, leader, TicketMessage::Ask);
+        }
+    }
+
+    /// The leader calls for tickets, and has dropped those that it had. Its earlier attempts are at
+    /// or before `index`.
+    pub(super) fn called(
+        &mut self,
+        on: &mut Local,
+        leader: NodeId,
+        epoch: TicketEpoch,
+        index: Index,
+    ) {
+        // The news of a new term may still be on its way here.
+        if epoch.term >= on.term() {
+            self.clients.stage = Stage::Called { leader, epoch, index };
+            on.wake();
+        }
+    }
+
+    /// Checks whether the client of `ticket` is connected, because `leader` is about to pop for it.
+    pub(super) fn answer_probe(
+        &mut self,
+        on: &mut Local,
+        leader: NodeId,
+        epoch: TicketEpoch,
+        ticket: u64,
+    ) {
+        match self.clients.presence(ticket) {
+            Presence::Known(is_present) => self.report(on, (leader, epoch), ticket, is_present),
+            Presence::Asked(answer) => {
+                self.clients.remote_checks.insert(ticket, RemoteCheck { leader, epoch, answer });
+            }
+        }
+    }
+
+    /// Tells the leader the result of its probe. A withdrawal is the negative answer.
+    fn report(
+        &mut self,
+        on: &mut Local,
+        (leader, epoch): (NodeId, TicketEpoch),
+        ticket: u64,
+        is_present: bool,
+    ) {
+        let message = match self.clients.state(ticket) {
+            Some(State::Registered) if is_present => TicketMessage::Present { epoch, ticket },
+            Some(State::Registered) => return self.end_wait(on, ticket, End::Disconnected),
+            // This node has given up on the command, for example after installing a snapshot.
+            None => TicketMessage::Back { epoch, ticket },
+            Some(State::Unregistered | State::Withdrawing { .. }) => return,
+        };
+        // If the link is down, the probe expires on the leader.
+        self.say(on, leader, message);
+    }
+
+    /// Continues the steps that waited for an index or for another node's router. Runs after the
+    /// entries of a turn are applied.
+    pub(crate) fn advance(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
+        let mut answered = Vec::new();
+        self.clients.remote_checks.retain(|ticket, check| {
+            let Poll::Ready(answer) = Pin::new(&mut check.answer).poll(cx) else { return true };
+            answered.push(((check.leader, check.epoch), *ticket, answer.unwrap_or(false)));
+            false
+        });
+        for &(asker, ticket, is_present) in &answered {
+            self.report(on, asker, ticket, is_present);
+        }
+        self.advance_stage(on) || !answered.is_empty()
+    }
+
+    fn advance_stage(&mut self, on: &mut Local) -> bool {
+        let (applied, term) = (on.applied(), on.term());
+        match self.clients.stage {
+            Stage::Called { leader, epoch, index } if epoch.term >= term => {
+                let is_early = applied < index;
+                let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
+                if is_early {
+                    return false;
+                }
+                self.clients.stage = Stage::With { leader, epoch };
+                // No earlier attempt can follow, and clients that have left are not handed in.
+                for (ticket, how) in self.clients.unregister_all() {
+                    self.release(on, ticket, how);
+                }
+                let all = self.clients.all();
+                self.hand_in(on, all);
+                true
+            }
+            Stage::Called { epoch, .. } | Stage::With { epoch, .. } if epoch.term < term => {
+                self.clients.stage = Stage::Away;
+                false
+            }
+            Stage::Called { .. } | Stage::With { .. } | Stage::Away => {
+                let over = self.clients.withdrawn(applied);
+                let any = !over.is_empty();
+                over.into_iter().for_each(|(ticket, how)| self.release(on, ticket, how));
+                any
+            }
+        }
+    }
+
+    /// Hands tickets in to the leader that has called for them.
+    fn hand_in(&mut self, on: &mut Local, tickets: Vec<u64>) {
+        let mut tickets = tickets.into_iter().peekable();
+        while tickets.peek().is_some() {
+            let Stage::With { leader, epoch } = self.clients.stage else { return };
+            let mut bytes = Vec::new();
+            while bytes.len() < FRAME_BYTES
+                && let Some(ticket) = tickets.next()
+            {
+                if let Some(part) = self.clients.register(ticket) {
+                    put_varint(&mut bytes, ticket);
+                    put_bytes(&mut bytes, part);
+                }
+            }
+            if !self.say(on, leader, TicketMessage::HandIn { epoch, tickets: bytes.into() }) {
+                self.clients.stage = Stage::Away;
+            }
+        }
+    }
+
+    /// On each tick: ends waits that have timed out, and those that the leader does not confirm.
+    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+        if self.clients.is_empty() {
+            return;
+        }
+        let now = on.now();
+        for ticket in self.clients.take_overdue(now) {
+            self.end_wait(on, ticket, End::TimeOut);
+        }
+        for ticket in self.clients.undecided(|waiter, since| !awaits_outcome(on, waiter, since)) {
+            let unknown =
+                "no leader confirmed in time whether this blocking command consumed an element";
+            self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
+        }
+        self.ask_for_call(on);
+    }
+
+    /// The client of this pipeline has gone.
+    pub(crate) fn session_left(&mut self, on: &mut Local, pipeline: &Pipeline) {
+        for ticket in pipeline.tickets() {
+            self.end_wait(on, ticket, End::Disconnected);
+        }
+    }
+
+    /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
+    pub(crate) fn may_be_served(&self, pipeline: &Pipeline) -> bool {
+        pipeline.tickets().into_iter().any(|ticket| self.clients.is_registered(ticket))
+    }
+
+    /// Ends the waits of this pipeline as if they had timed out.
+    pub(crate) fn cut_short(&mut self, on: &mut Local, pipeline: &Pipeline) {
+        for ticket in pipeline.tickets() {
+            self.end_wait(on, ticket, End::TimeOut);
+        }
+    }
+
+    /// This node is shutting down: ends all waits, so that the clients can move to other nodes.
+    pub(crate) fn send_clients_away(&mut self, on: &mut Local) {
+        for ticket in self.clients.all() {
+            self.end_wait(on, ticket, End::Stopping);
+        }
+        self.clients.followers.ring_all();
+    }
+
+    /// Ends the waits for keys that this group has given up. Blocked reads notice it themselves.
+    pub(crate) fn end_foreign_waits(&mut self, on: &mut Local) {
+        let is_foreign = |part: &[u8]| {
+            entry::check_waiting(part).is_ok_and(|(parts, command)| {
+                rights::check_ownership(on.catalog(), &parts, &Part::Command(command)).is_err()
+            })
+        };
+        for ticket in self.clients.with_command(is_foreign) {
+            self.end_wait(on, ticket, End::Moved);
+        }
+        self.clients.followers.ring_all();
+    }
+
+    /// Ends a client's wait. If an attempt may be under way, the client is released only once its
+    /// outcome is known, and gets any element that it found.
+    fn end_wait(&mut self, on: &mut Local, ticket: u64, how: End) {
+        match self.clients.state(ticket) {
+            Some(State::Unregistered) => return self.release(on, ticket, how),
+            Some(State::Registered) => self.clients.withdraw(ticket, how, on.now()),
+            Some(State::Withdrawing { .. }) | None => return,
+        }
+        if let Stage::With { leader, epoch } = self.clients.stage
+            && !self.say(on, leader, TicketMessage::Back { epoch, ticket })
+        {
+            self.clients.stage = Stage::Away;
+        }
+        on.wake();
+    }
+
+    /// The leader attempts nothing for `ticket` after `index`.
+    pub(super) fn forgotten(&mut self, on: &mut Local, ticket: u64, index: Index) {
+        self.clients.set_last_attempt(ticket, index);
+        on.wake();
+    }
+
+    /// Releases a client whose wait has ended. Call this only when nothing was removed for the
+    /// client, and nothing will be.
+    fn release(&mut self, on: &mut Local, ticket: u64, how: End) {
+        assert!(
+            self.clients.is_final(ticket, on.applied()),
+            "a client is released only when no attempt can follow, or its element would be lost"
+        );
+        let answer = match how {
+            End::TimeOut => Ok(Reply::NilArray),
+            End::Disconnected => Err(Error::not_applied("the blocked client has disconnected")),
+            End::Stopping => Err(shutting_down()),
+            End::Moved => Err(Error::moved()),
+        };
+        self.settle_wait(on, ticket, answer);
+    }
+
+    pub(super) fn settle_wait(&mut self, on: &mut Local, ticket: u64, answer: Answer) {
+        if let Some(waiter) = self.clients.leave(ticket) {
+            waiter.wait_no_more(ticket);
+            on.answer(waiter, answer);
+        }
+    }
+
+    /// A snapshot has skipped entries, so the outcome of attempts in them is unknown.
+    pub(crate) fn snapshot_installed(&mut self, on: &mut Local) {
+        for ticket in self.clients.registered() {
+            let unknown = "this node fell behind and caught up from a snapshot, so it can't \
+                tell whether this blocking command consumed an element";
+            self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
+        }
+    }
+
+    /// This node has stopped.
+    pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
+        for ticket in self.clients.all() {
+            let error = if self.clients.is_registered(ticket) { unknown } else { stopped };
+            self.settle_wait(on, ticket, Err(error.clone()));
+        }
+        self.clients.followers.ring_all();
+    }
+}

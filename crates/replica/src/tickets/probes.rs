@@ -1,0 +1,192 @@
+//! Confirms that a blocked client is still connected before the leader pops an element for it.
+//!
+//! The leader sends a *probe* to the client's node after it has drafted the entry, so an answer
+//! proves that the client outlived every push that precedes the attempt. The leader's own clients
+//! are confirmed without a message.
+//!
+//! All writes wait while a draft waits for answers, so a draft only waits for nodes that answer
+//! about as fast as an entry commits. Otherwise the push is proposed alone, the element is
+//! reserved, and the attempt follows in a later entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::delivery::DELIVERY_FORMAT;
+use quorate_consensus::NodeId;
+use quorate_consensus::planted::{self, Planted};
+use quorate_env::Mono;
+
+use super::Tickets;
+use super::message::{TicketEpoch, TicketMessage};
+use super::queue::Queue;
+use super::waiting::Turn;
+use crate::local::Local;
+
+/// A draft may always wait this long for a node, and longer if commits are slow.
+const WAIT_MIN: Duration = Duration::from_millis(50);
+/// A node whose answers take this long on average counts as near, even if commits are faster.
+const NEAR_DELAY: Duration = Duration::from_millis(10);
+/// The number of recent answers that dominate a node's average delay.
+const AVERAGED_ANSWERS: u32 = 8;
+/// A new pop can take a reserved element. After a client has lost this many reservations, the draft
+/// waits for the client's node, so that nearby clients cannot starve a distant client.
+const LOST_RESERVATIONS_MAX: u32 = 3;
+/// A probe counts as lost after this many election timeouts.
+const LOST_PROBE_TIMEOUTS: u32 = 5;
+
+/// The leader's probes. A ticket has at most one unanswered probe.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// The node and the send time of each unanswered probe, by ticket.
+    unanswered: BTreeMap<u64, (NodeId, Mono)>,
+    /// The tickets that may be attempted once without another probe.
+    pub(super) confirmed: BTreeSet<u64>,
+    delays: BTreeMap<NodeId, Delay>,
+    /// The shorter of the two latest commit times, so that one slow fsync changes nothing.
+    commit_time: Duration,
+    latest_commit_time: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct Delay {
+    average: Duration,
+    /// The send time of the last measured probe. All probes of one draft count as one measurement.
+    measured: Mono,
+}
+
+impl Probes {
+    pub(super) fn forget(&mut self, ticket: u64) {
+        self.unanswered.remove(&ticket);
+        self.confirmed.remove(&ticket);
+    }
+
+    pub(super) fn forget_node(&mut self, node: NodeId) {
+        self.delays.remove(&node);
+    }
+
+    fn wait_max(&self) -> Duration {
+        WAIT_MIN.max(3 * self.commit_time)
+    }
+
+    fn record_delay(&mut self, node: NodeId, sent_at: Mono, now: Mono) {
+        // The cap prevents one pause of a node from making the node look distant.
+        let latest = now.since(sent_at).min(self.wait_max());
+        let delay = self.delays.entry(node).or_default();
+        if std::mem::replace(&mut delay.measured, sent_at) != sent_at {
+            delay.average = (delay.average * (AVERAGED_ANSWERS - 1) + latest) / AVERAGED_ANSWERS;
+        }
+    }
+
+    /// Returns until when a draft may wait for answers from `node`. The time counts from the node's
+    /// oldest unanswered probe, so a node that fails delays other writes only once.
+    fn deadline_for(&self, node: NodeId, now: Mono) -> Mono {
+        let near_delay = NEAR_DELAY.max(2 * self.commit_time);
+        if self.delays.get(&node).is_some_and(|delay| delay.average > near_delay) {
+            return now;
+        }
+        let of_node = self.unanswered.values().filter(|(asked, _)| *asked == node);
+        of_node.map(|(_, sent_at)| *sent_at).min().unwrap_or(now) + self.wait_max()
+    }
+}
+
+impl Tickets {
+    /// Probes the clients for which a draft pops, and returns until when the draft may wait.
+    pub(crate) fn probe(&mut self, on: &mut Local, tickets: &[u64]) -> Mono {
+        let now = on.now();
+        let mut awaited = BTreeSet::new();
+        let mut is_starving = false;
+        for &ticket in tickets {
+            let Queue { waiting, epochs, probes, .. } = &mut self.queue;
+            let Some(of_ticket) = waiting.tickets.get(&ticket) else { continue };
+            let (node, reservations) = (of_ticket.node, of_ticket.reservations);
+            let Some(&epoch) = epochs.get(&node) else { continue };
+            let knows_probes = node == on.node || on.format() >= DELIVERY_FORMAT;
+            if !knows_probes || planted::is(Planted::PopsUnconfirmed) {
+                probes.confirmed.insert(ticket);
+            }
+            if probes.confirmed.contains(&ticket) {
+                continue;
+            }
+            self.say(on, node, TicketMessage::Probe { epoch, ticket });
+            // This node answers for its own clients before `say` returns.
+            let Queue { waiting, probes, .. } = &mut self.queue;
+            if waiting.tickets.contains_key(&ticket) && !probes.confirmed.contains(&ticket) {
+                probes.unanswered.insert(ticket, (node, now));
+                awaited.insert(node);
+                is_starving |= reservations >= LOST_RESERVATIONS_MAX;
+            }
+        }
+        let awaited = awaited.iter().filter(|_| !is_starving);
+        let deadlines = awaited.map(|node| self.queue.probes.deadline_for(*node, now));
+        deadlines.fold(now + on.election_timeout(), Mono::min)
+    }
+
+    /// On each tick: offers elements that have been reserved for an election timeout to younger
+    /// commands. If a probe was lost, its node must register its tickets again under a new epoch,
+    /// so that a late answer cannot be mistaken for the answer to a new probe.
+    pub(crate) fn expire_probes(&mut self, on: &mut Local) {
+        let mut nodes = BTreeSet::new();
+        for (ticket, (node, sent_at)) in self.queue.probes.unanswered.clone() {
+            let age = on.now().since(sent_at);
+            let turn = self.queue.waiting.tickets.get(&ticket).map(|it| it.turn);
+            if age >= LOST_PROBE_TIMEOUTS * on.election_timeout() {
+                nodes.insert(node);
+            } else if age >= on.election_timeout() && turn == Some(Turn::Reserved) {
+                self.queue.set_turn(ticket, Turn::Unreachable);
+            }
+        }
+        nodes.into_iter().for_each(|node| self.call_for_tickets(on, node));
+    }
+
+    /// Handles a node's answer that the client of `ticket` is connected.
+    pub(super) fn confirm(&mut self, on: &Local, from: NodeId, epoch: TicketEpoch, ticket: u64) {
+        let queue = &mut self.queue;
+        let turn = queue.waiting.tickets.get(&ticket).map(|it| it.turn);
+        let Some(turn) = turn.filter(|_| queue.is_current(from, epoch)) else { return };
+        if let Some((_, sent_at)) = queue.probes.unanswered.remove(&ticket) {
+            queue.probes.record_delay(from, sent_at, on.now());
+        }
+        if matches!(turn, Turn::Reserved | Turn::Unreachable) {
+            queue.set_turn(ticket, Turn::Free);
+            if queue.waiting.heard(ticket).is_none() {
+                return;
+            }
+            // The attempt begins the next entry, so it precedes all pushes that arrive from now on.
+            queue.ready.insert(ticket);
+        }
+        queue.probes.confirmed.insert(ticket);
+    }
+}
+
+impl Queue {
+    pub(crate) fn record_commit_time(&mut self, commit_time: Duration) {
+        let previous = self.probes.latest_commit_time.replace(commit_time);
+        self.probes.commit_time = commit_time.min(previous.unwrap_or(commit_time));
+    }
+
+    pub(crate) fn is_confirmed(&self, ticket: u64) -> bool {
+        self.probes.confirmed.contains(&ticket)
+    }
+
+    /// Handles the `tickets` of a discarded draft: reserves elements for the unanswered probes, and
+    /// drops the confirmations that the next draft could otherwise use for newer pushes.
+    pub(crate) fn reserve_unconfirmed(&mut self, tickets: &[u64]) {
+        for &ticket in tickets {
+            if self.probes.unanswered.contains_key(&ticket) {
+                self.ready.remove(&ticket);
+                self.set_turn(ticket, Turn::Reserved);
+            } else if !self.ready.contains(&ticket) {
+                self.probes.confirmed.remove(&ticket);
+            }
+        }
+    }
+
+    fn set_turn(&mut self, ticket: u64, turn: Turn) {
+        if let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) {
+            of_ticket.turn = turn;
+            of_ticket.reservations += u32::from(turn == Turn::Reserved);
+            self.stirred.extend(of_ticket.keys.iter().cloned());
+        }
+    }
+}

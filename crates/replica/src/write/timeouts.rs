@@ -1,0 +1,111 @@
+//! Fails the writes that have waited too long. A blocking pop outlasts the other writes of its
+//! batch, because an element that is popped after the pop has timed out would be lost.
+
+use std::sync::Arc;
+
+use quorate_api::{Error, Transaction};
+use quorate_consensus::planted::{self, Planted};
+use quorate_env::Mono;
+
+use crate::entry;
+use crate::local::Local;
+use crate::session::Waiter;
+use crate::tickets::lifecycle::awaits_outcome;
+use crate::write::batch::{Lost, Writes};
+use crate::write::placed::Placed;
+use crate::write::writes::answer_lost;
+
+impl Writes {
+    /// On each tick: fails the writes that have waited too long.
+    pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) {
+        self.deposed_in = None;
+        let now = on.now();
+        let brief = on.patience();
+        let mut lost = Vec::new();
+        // Writes that wait behind a script don't time out here: `refuse_if_busy` limits their wait.
+
+        while !is_trying && self.oldest().is_some_and(|since| now.since(since) > brief) {
+            lost.extend(self.pop());
+        }
+        if !lost.is_empty() {
+            let error = if on.is_leading() { too_much(on) } else { on.no_leader() };
+            answer_lost(on, lost, &error);
+        }
+        // A write that may have been proposed gets the full wait, because a leader may still commit
+        // it.
+        let patience = on.long_patience();
+        let overdue = |since: Mono| now.since(since) > patience;
+        if planted::is(Planted::ForwardRetried) {
+            let hasty = |since: Mono| now.since(since) > patience / 4;
+            for (_, sent) in self.take_sent(|sent| hasty(sent.since)) {
+                self.put_back(sent.batch, 0);
+            }
+        }
+        let unknown = Error::unknown("no majority confirmed this write in time");
+        let unknown = if planted::is(Planted::TimeoutIsNotApplied) {
+            Error::not_applied("no majority confirmed this write in time")
+        } else {
+            unknown
+        };
+        let mut late = Vec::new();
+        for proposed in self.proposed.iter_mut().filter(|proposed| overdue(proposed.since)) {
+            let batch = (&mut *proposed.waiters, &proposed.placed);
+            if keep_only_pops(on, batch, (proposed.since, &mut proposed.has_timed_out), &mut late) {
+                continue;
+            }
+            // The entry keeps its place in the queue: it may still be applied.
+            let waiters = std::mem::take(&mut proposed.waiters);
+            late.push(Lost { waiters, placed: proposed.placed.take() });
+        }
+        let gone = self.take_sent(|sent| {
+            let batch = (&mut *sent.batch.waiters, &sent.batch.placed);
+            overdue(sent.since)
+                && !keep_only_pops(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
+        });
+        late.extend(gone.into_iter().map(|(_, sent)| Lost::from(sent.batch)));
+        answer_lost(on, late, &unknown);
+        self.resolve_lost_pops(on);
+    }
+
+    /// A forwarded pop may have been lost with its connection, which only becomes certain when a
+    /// later batch is applied. On an idle node, forwards an empty transaction for that purpose.
+    fn resolve_lost_pops(&mut self, on: &Local) {
+        let is_idle = !self.has_open() && !self.any_sent(|sent| !sent.has_timed_out);
+        if is_idle && self.any_sent(|sent| sent.term == on.term()) && on.other_leader().is_some() {
+            self.push_unawaited(on, |out| entry::put_transaction(out, &Transaction::default()));
+        }
+    }
+}
+
+/// Moves the waiters of an overdue batch to `late`, except for the pops whose outcome the node
+/// still awaits. Returns false, and moves nothing, if the batch contains no such pop.
+fn keep_only_pops(
+    on: &Local,
+    (waiters, placed): (&mut [Waiter], &Option<Arc<Placed>>),
+    (since, has_timed_out): (Mono, &mut bool),
+    late: &mut Vec<Lost>,
+) -> bool {
+    let pops = waiters.iter().filter(|waiter| waiter.guards_element());
+    if pops.filter(|pop| awaits_outcome(on, pop, since)).count() == 0 {
+        return false;
+    }
+    if !std::mem::replace(has_timed_out, true) {
+        let others = waiters.iter_mut().filter(|waiter| !waiter.guards_element());
+        let waiters =
+            others.map(|waiter| std::mem::replace(waiter, waiter.placeholder())).collect();
+        late.push(Lost { waiters, placed: placed.clone() });
+    }
+    true
+}
+
+/// The error of a leader that could not propose a write in time, because the disks can't keep
+/// up.
+fn too_much(on: &Local) -> Error {
+    let reason = if on.log.borrow().is_short_of_files() {
+        "the leader can't write its log because it has too many files open; close connections, \
+         or raise the open file limit"
+    } else {
+        "this write timed out in the leader's queue; send fewer concurrent writes, and retry later"
+    };
+    Error::Overloaded { reason: reason.into() }
+}

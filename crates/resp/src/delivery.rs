@@ -1,0 +1,212 @@
+//! Implements the front-end's duties of [`quorate_api::delivery`]: reports whether a blocked client
+//! is connected, never writes a popped element to a closed socket, and returns the elements that a
+//! closed connection has not delivered.
+//!
+//! A client such as `nc` shuts down its sending side and then reads its replies, which looks
+//! exactly like a closed socket. If such a client's pop succeeds without blocking, the connection
+//! first writes a few single bytes. A closed socket responds with a reset; a reader gets the rest.
+
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use quorate_api::command::{self, Family, Flags};
+use quorate_api::delivery::{Pop, Popped, Presence, Recipient, Undelivered};
+use quorate_api::{Answer, Args, Spec};
+use quorate_env::clock::Sleep;
+use quorate_env::peer::{PeerState, PeerWatch};
+use quorate_env::{Mono, Stream};
+
+use crate::registry::Profile;
+use crate::server::Server;
+use crate::session::Session;
+
+/// If a reply takes longer than this, a client that has finished sending counts as disconnected.
+const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How long a connection waits for the reset that a closed socket sends in response to a byte.
+const RESET_TIMEOUT: Duration = Duration::from_millis(75);
+/// The number of single bytes, which is less than the shortest reply. One byte is not enough,
+/// because a proxy passes a reset on only after its own write has failed.
+const TEST_BYTES: u8 = 4;
+
+impl Recipient for Profile {
+    fn check(&self) -> Presence {
+        let is_open = self.socket.get().is_none_or(|socket| socket.state() == PeerState::Open);
+        Presence::Known(is_open && !self.is_killed())
+    }
+
+    fn disconnect(&self) {
+        self.kill();
+    }
+}
+
+/// What a connection must do before its next write to the socket.
+#[derive(Default)]
+enum Step {
+    #[default]
+    Nothing,
+    /// A blocking command was submitted, so other threads need access to the socket's state.
+    WatchSocket,
+    /// The output contains a new popped element.
+    CheckSocket { may_be_half_closed: bool },
+    /// The client has finished sending, and has accepted this many single bytes.
+    SendByte(u8),
+    /// The last of this many single bytes may still provoke a reset.
+    AwaitReset(u8, Sleep),
+}
+
+/// The state of a connection's blocking pops.
+#[derive(Default)]
+pub(crate) struct Delivery {
+    undelivered: Undelivered,
+    submitted_at: Mono,
+    step: Step,
+    /// The client has finished sending, but has proved that it still reads.
+    is_half_closed: bool,
+}
+
+impl Delivery {
+    /// Returns whether the output may be written without a check.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.step, Step::Nothing)
+    }
+
+    /// Returns whether later commands must wait, because the pop before them may still be undone.
+    pub(crate) fn holds_commands(&self) -> bool {
+        !matches!(self.step, Step::Nothing | Step::WatchSocket)
+    }
+
+    /// Ends the outstanding pop, and returns the elements in its `answer`.
+    pub(crate) fn take_popped(&mut self, answer: &Answer) -> Option<Popped> {
+        self.undelivered.outstanding.take()?.popped(answer.as_ref().ok()?)
+    }
+}
+
+impl Session {
+    /// Prepares the delivery for the blocking command that is submitted next.
+    pub(crate) fn begin_delivery(&mut self, spec: &Spec, args: Args<'_>) {
+        if !spec.is_write() {
+            return;
+        }
+        self.node.set_recipient(Arc::<Profile>::clone(&self.profile));
+        // After CLIENT REPLY OFF, the client wants the element to be discarded.
+        self.delivery.undelivered.outstanding =
+            Pop::of(self.db, spec, args).filter(|_| !self.muted);
+        self.delivery.submitted_at = self.server.env.clock.now();
+        self.delivery.step = Step::WatchSocket;
+    }
+
+    /// Keeps the `popped` elements until the reply that was just appended is written. If an error
+    /// has replaced the reply, keeps the elements until the connection closes.
+    pub(crate) fn track_reply(&mut self, popped: Popped, is_replaced: bool) {
+        if is_replaced {
+            return self.delivery.undelivered.popped.push(popped);
+        }
+        self.replies.output.mark_popped(popped);
+        let waited = self.server.env.clock.now().since(self.delivery.submitted_at);
+        let may_be_half_closed = !self.profile.in_wait.get() && waited < HALF_CLOSED_WAIT_MAX;
+        self.delivery.step = Step::CheckSocket { may_be_half_closed };
+    }
+
+    /// Makes the pops with unwritten replies final if the next command may depend on them. After
+    /// `BLPOP lock` and `RPUSH lock token`, undoing the pop would leave two tokens.
+    #[cold]
+    pub(crate) fn finalize_pops_before(&mut self, args: Args<'_>) {
+        let is_harmless = |spec: &Spec| {
+            spec.is_read() || spec.flags.has(Flags::BLOCKING) || spec.family == Family::Connection
+        };
+        if !command::lookup(args.at(0)).is_some_and(is_harmless) {
+            self.replies.output.forget_popped();
+        }
+    }
+
+    /// Writes the output to `stream`. Fails if the output contains a popped element and the client
+    /// has disconnected.
+    #[inline]
+    pub(crate) fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut Box<dyn Stream>,
+    ) -> Poll<io::Result<()>> {
+        while !self.delivery.is_idle() {
+            self.delivery.step = ready!(self.poll_step(cx, stream))?;
+        }
+        self.replies.poll_send(cx, stream)
+    }
+
+    /// Performs the current step, and returns the next one.
+    #[inline(never)]
+    fn poll_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut Box<dyn Stream>,
+    ) -> Poll<io::Result<Step>> {
+        let socket = self.profile.socket.get_or_init(|| PeerWatch::attach(stream));
+        if matches!(self.delivery.step, Step::WatchSocket) {
+            return Poll::Ready(Ok(Step::Nothing));
+        }
+        Poll::Ready(match (socket.state(), &mut self.delivery.step) {
+            (PeerState::Open, _) => Ok(Step::Nothing),
+            (PeerState::Finished, _) if self.delivery.is_half_closed => Ok(Step::Nothing),
+            (PeerState::Finished, Step::CheckSocket { may_be_half_closed: true }) => {
+                Ok(Step::SendByte(0))
+            }
+            (PeerState::Finished, Step::SendByte(TEST_BYTES)) => {
+                self.delivery.is_half_closed = true;
+                Ok(Step::Nothing)
+            }
+            (PeerState::Finished, Step::SendByte(sent)) => {
+                ready!(self.replies.output.poll_send_byte(cx, stream))?;
+                Ok(Step::AwaitReset(*sent + 1, self.server.env.clock.sleep(RESET_TIMEOUT)))
+            }
+            (PeerState::Finished, Step::AwaitReset(sent, timeout)) => {
+                ready!(timeout.as_mut().poll(cx));
+                Ok(Step::SendByte(*sent))
+            }
+            (PeerState::Finished | PeerState::Reset, _) => Err(io::ErrorKind::BrokenPipe.into()),
+        })
+    }
+
+    /// Ends the session of a closed connection. If an element was or may still be popped for the
+    /// client, a background task returns the element to its key.
+    pub(crate) fn close(mut self) {
+        let mut undelivered = self.delivery.undelivered;
+        undelivered.popped.splice(..0, self.replies.output.discard());
+        if undelivered.popped.is_empty() && undelivered.outstanding.is_none() {
+            return;
+        }
+        let mut node = self.node;
+        // A pop is always the session's last command. If no reply is outstanding, then the worker
+        // thread is preparing the pop's reply.
+        let preparing = self.preparing.filter(|_| node.outstanding() == 0);
+        node.cut_short();
+        let (shared, clock) = (Arc::clone(&self.server.shared), Arc::clone(&self.server.env.clock));
+        shared.reclaiming.fetch_add(1, Ordering::Relaxed);
+        self.server.env.tasks.spawn(Box::pin(async move {
+            if let Some(mut job) = preparing
+                && let Some(pop) = undelivered.outstanding.take()
+                && let (Ok(reply), _) = poll_fn(|cx| job.poll(cx)).await
+            {
+                undelivered.popped.extend(pop.popped(&reply));
+            }
+            undelivered.reclaim(&mut *node, |pause| clock.sleep(pause)).await;
+            shared.reclaiming.fetch_sub(1, Ordering::Relaxed);
+        }));
+    }
+}
+
+impl Server {
+    /// Closes all connections without waiting for their replies, so that unwritten elements return.
+    pub fn disconnect_all(&self) {
+        self.shared.registry.all().iter().for_each(|profile| profile.kill());
+    }
+
+    /// Returns the number of closed connections whose popped elements are still being returned. A
+    /// graceful shutdown waits for these connections too.
+    pub fn reclaiming(&self) -> usize {
+        self.shared.reclaiming.load(Ordering::Relaxed)
+    }
+}

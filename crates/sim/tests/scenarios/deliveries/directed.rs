@@ -1,0 +1,229 @@
+//! Tests single deliveries in situations that the random runs rarely or never reach.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::{Kill, Pause};
+use tokio::io::AsyncWriteExt as _;
+
+use super::{SECOND, others, stall_majority, start};
+use crate::far_shards::{KEY, with_a_far_shard};
+use crate::queues::Connection;
+use crate::sim::{Sim, ok};
+
+fn list(elements: &[&str]) -> Frame {
+    Frame::Array(elements.iter().map(|it| Frame::Bulk((*it).to_owned())).collect())
+}
+
+fn elements(sim: &mut Sim, key: &str) -> Frame {
+    sim.ask(1, &["LRANGE", key, "0", "-1"]).0
+}
+
+/// Starts a client that sends `line`, reads nothing, and closes its socket after `patience`.
+fn abandon(sim: &mut Sim, node: u64, line: &'static str, patience: Duration) {
+    start(sim, node, |env, addr| async move {
+        let mut connection = Connection::open(&env, &addr).await;
+        connection.stream.write_all(format!("{line}\r\n").as_bytes()).await.unwrap();
+        env.clock.sleep(patience).await;
+    });
+}
+
+#[test]
+fn a_pop_that_commits_after_its_client_has_closed_is_undone() {
+    for shards in [0, 2] {
+        let mut sim = Sim::of_three(1, EngineKind::Disk, shards, |_, _| ());
+        sim.look_at("q");
+        sim.ask(1, &["RPUSH", "q", "a", "b", "c"]);
+        for line in ["BRPOP q 0", "BLMPOP 1 1 q LEFT COUNT 2", "BLMOVE q {q}to LEFT LEFT 0"] {
+            for outage in [SECOND / 5, 6 * SECOND] {
+                let leader = sim.leader().unwrap();
+                stall_majority(&mut sim, outage);
+                abandon(&mut sim, leader, line, SECOND / 10);
+                sim.run_for(outage + 3 * SECOND);
+                assert_eq!(elements(&mut sim, "q"), list(&["a", "b", "c"]), "{line}, {outage:?}");
+                assert_eq!(elements(&mut sim, "{q}to"), list(&[]));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_pop_is_undone_before_the_cluster_has_the_format_of_the_return_commands() {
+    let mut sim = Sim::of_three(1, EngineKind::Memory, 0, |_, config| config.formats.highest = 5);
+    let leader = sim.leader().unwrap();
+    sim.ask_all(1, &[&["RPUSH", "q", "a", "b", "c"], &["ZADD", "z", "1", "m"]]);
+    stall_majority(&mut sim, SECOND / 5);
+    for line in ["BLPOP q 0", "BRPOP q 0", "BZPOPMIN z 0"] {
+        abandon(&mut sim, leader, line, SECOND / 10);
+    }
+    sim.run_for(3 * SECOND);
+    assert_eq!(elements(&mut sim, "q"), list(&["a", "b", "c"]));
+    assert_eq!(sim.ask(1, &["ZRANGE", "z", "0", "-1", "WITHSCORES"]).0, list(&["m", "1"]));
+}
+
+#[test]
+fn elements_whose_reply_is_only_partly_written_return() {
+    let mut sim = Sim::new(2, 3);
+    let element = "x".repeat(10_000);
+    for length in 1..=50 {
+        assert_eq!(sim.ask(1, &["RPUSH", "q", &element]).0, Frame::Int(length));
+    }
+    abandon(&mut sim, 2, "BLMPOP 0 1 q LEFT COUNT 50", 2 * SECOND);
+    sim.run_for(SECOND);
+    assert_eq!(sim.ask(1, &["LLEN", "q"]).0, Frame::Int(0));
+    sim.run_for(3 * SECOND);
+    assert_eq!(sim.ask(1, &["LLEN", "q"]).0, Frame::Int(50));
+}
+
+#[test]
+fn a_pipeline_that_takes_and_releases_a_lock_leaves_one_token_whenever_its_client_closes() {
+    let mut sim = Sim::new(2, 3);
+    sim.ask(1, &["RPUSH", "lock", "token"]);
+    // The first reply of the second pipeline fills the socket, so the pop's reply is never written.
+    sim.ask(1, &["SETRANGE", "large", "500000", "x"]);
+    for lines in
+        ["BLPOP lock 0\r\nRPUSH lock token", "GET large\r\nBLPOP lock 0\r\nRPUSH lock token"]
+    {
+        for patience in [Duration::ZERO, SECOND] {
+            abandon(&mut sim, 2, lines, patience);
+            sim.run_for(3 * SECOND);
+            assert_eq!(elements(&mut sim, "lock"), list(&["token"]), "{lines}, {patience:?}");
+        }
+    }
+}
+
+#[test]
+fn a_stream_entry_that_was_read_for_a_closed_connection_goes_to_a_blocked_consumer() {
+    let mut sim = Sim::of_three(2, EngineKind::Disk, 0, |_, _| ());
+    let leader = sim.leader().unwrap();
+    sim.ask_all(1, &[&["XADD", "s", "1-1", "f", "v"], &["XGROUP", "CREATE", "s", "g", "0"]]);
+    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
+    stall_majority(&mut sim, SECOND / 5);
+    abandon(&mut sim, leader, read, SECOND / 10);
+    sim.run_for(SECOND / 10);
+    let (reply, _) = sim.ask(leader, &Vec::from_iter(read.split(' ')));
+    assert!(format!("{reply:?}").contains("1-1"), "{reply:?}");
+}
+
+#[test]
+fn a_client_that_has_only_finished_sending_gets_its_element() {
+    let mut sim = Sim::new(3, 3);
+    sim.ask(1, &["RPUSH", "q", "a"]);
+    let reply = Rc::new(RefCell::new(None));
+    let received = Rc::clone(&reply);
+    start(&mut sim, 2, |env, addr| async move {
+        let mut connection = Connection::open(&env, &addr).await;
+        connection.send(&["BLPOP", "q", "0"]).await.unwrap();
+        connection.stream.shutdown().await.unwrap();
+        received.replace(connection.hear().await);
+    });
+    sim.run_for(2 * SECOND);
+    assert_eq!(reply.take(), Some(list(&["q", "a"])));
+    assert_eq!(elements(&mut sim, "q"), list(&[]));
+}
+
+#[test]
+fn a_pop_outlasts_the_writes_of_its_batch_and_is_undone_after_a_longer_outage() {
+    for (seconds, is_delivered) in [(25, true), (60, false)] {
+        let mut sim = Sim::new(4, 3);
+        let leader = sim.leader().unwrap();
+        sim.ask(1, &["RPUSH", "q", "a"]);
+        stall_majority(&mut sim, seconds * SECOND);
+        let replies = Rc::new(RefCell::new(Vec::new()));
+        let received = Rc::clone(&replies);
+        start(&mut sim, leader, |env, addr| async move {
+            let mut connection = Connection::open(&env, &addr).await;
+            connection.stream.write_all(b"INCR n\r\nGET n\r\nBLPOP q 1\r\n").await.unwrap();
+            while let Some(reply) = connection.hear().await {
+                received.borrow_mut().push(reply);
+            }
+        });
+        sim.run_for(5 * SECOND);
+        assert!(matches!(replies.take()[..], [Frame::Error(_), Frame::Error(_)]));
+        sim.run_for(seconds * SECOND);
+        assert_eq!(replies.take(), Vec::from_iter(is_delivered.then(|| list(&["q", "a"]))));
+        assert_eq!(elements(&mut sim, "q"), list(if is_delivered { &[] } else { &["a"] }));
+    }
+}
+
+#[test]
+fn a_frozen_node_gets_no_stream_entry_and_delays_other_writes_only_once() {
+    let mut sim = Sim::new(5, 3);
+    let leader = sim.leader().unwrap();
+    let [frozen, living] = others(leader);
+    assert_eq!(sim.ask(1, &["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]).0, ok());
+    let read = Vec::from_iter("XREADGROUP GROUP g c COUNT 1 BLOCK 0 NOACK STREAMS s >".split(' '));
+    let [_, workers] = [frozen, living].map(|node| {
+        let workers = [(); 5].map(|()| sim.begin(node, &[&read]));
+        sim.run_for(SECOND);
+        workers
+    });
+    sim.world.pause(sim.host(frozen), 100 * SECOND, Pause::Process);
+    let times = [(); 5].map(|()| sim.ask(leader, &["XADD", "s", "*", "f", "v"]).1);
+    assert_eq!(times.iter().filter(|time| time.as_millis() >= 50).count(), 1, "{times:?}");
+    for worker in workers {
+        assert!(matches!(sim.answers(worker)[0].0, Frame::Array(_)));
+    }
+}
+
+/// Returns a cluster with its leader, and a follower that is 100 ms away from the other nodes.
+fn with_a_distant_follower() -> (Sim, u64, u64) {
+    let sim = Sim::new(6, 3);
+    let leader = sim.leader().unwrap();
+    let distant = leader % 3 + 1;
+    for other in others(distant) {
+        sim.world.wire().set_distance(sim.host(distant), sim.host(other), SECOND / 20);
+    }
+    (sim, leader, distant)
+}
+
+#[test]
+fn a_distant_worker_keeps_its_turn_without_slowing_down_pushes() {
+    let (mut sim, leader, distant) = with_a_distant_follower();
+    let mut times = Vec::new();
+    for _ in 0..20 {
+        let workers = [distant, leader].map(|node| {
+            let worker = sim.begin(node, &[&["BLPOP", "q", "0"]]);
+            sim.run_for(SECOND);
+            worker
+        });
+        for (worker, job) in workers.into_iter().zip(["first", "second"]) {
+            times.push(sim.ask(leader, &["RPUSH", "q", job]).1);
+            assert_eq!(sim.answers(worker)[0].0, list(&["q", job]));
+        }
+    }
+    // The leader waits twice before it knows the distance, and a few commits are slow anyway.
+    assert!(times.iter().filter(|time| time.as_millis() >= 50).count() <= 5, "{times:?}");
+}
+
+#[test]
+fn pops_on_the_leader_cannot_starve_a_distant_worker() {
+    let (mut sim, leader, distant) = with_a_distant_follower();
+    let worker = sim.begin(distant, &[&["BLPOP", "lock", "0"]]);
+    for _ in 0..4 {
+        sim.run_for(SECOND);
+        sim.ask_all(leader, &[&["RPUSH", "lock", "token"], &["LPOP", "lock"]]);
+    }
+    assert_eq!(sim.answers(worker)[0].0, list(&["lock", "token"]));
+}
+
+#[test]
+fn a_member_undoes_a_pop_for_a_node_without_a_replica_that_died_before_the_commit() {
+    let mut sim = with_a_far_shard();
+    sim.ask(4, &["RPUSH", KEY, "a"]);
+    for node in 1..=3 {
+        sim.cut_both_ways(node, node % 3 + 1);
+    }
+    start(&mut sim, 4, |env, addr| async move {
+        Connection::open(&env, &addr).await.ask(&["BLPOP", KEY, "0"]).await
+    });
+    sim.run_for(SECOND / 20);
+    sim.stop(4, Kill::Process);
+    sim.run_for(SECOND / 20);
+    sim.world.wire().heal_all();
+    sim.run_for(10 * SECOND);
+    assert_eq!(elements(&mut sim, KEY), list(&["a"]));
+}
