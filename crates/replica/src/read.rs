@@ -15,6 +15,7 @@ pub(crate) mod overtaking;
 pub(crate) mod reads;
 mod window;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_api::{Answer, Error};
@@ -81,13 +82,21 @@ impl Reads {
 
     /// Takes the reads that need no read index, unless they are waiting for recent entries.
     fn take_due_immediate(&mut self, on: &mut Local) -> Option<ReadBatch> {
-        // An indexed read may be a later read of the same session, and must not run first.
-        let may_wait = !self.immediate.is_empty() && self.indexed.is_empty();
-        if may_wait && self.freshness.should_wait(on) {
+        let reads = self.immediate.waiters.len();
+        if reads > 0 && self.freshness.should_wait(on, reads) && !self.may_overtake_immediate() {
             return None;
         }
         self.freshness.end_wait(on);
         self.take_immediate()
+    }
+
+    /// Returns true if an indexed read may be a later read of a session that has an immediate read.
+    fn may_overtake_immediate(&self) -> bool {
+        let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.waiters).peekable();
+        indexed.peek().is_some() && {
+            let sessions = BTreeSet::from_iter(self.immediate.waiters.iter().map(Waiter::session));
+            indexed.any(|waiter| sessions.contains(&waiter.session()))
+        }
     }
 
     /// Executes `batch` on the applied state. Expiry is judged at `now_ms`.

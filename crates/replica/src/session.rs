@@ -557,6 +557,11 @@ impl Waiter {
         self.weight = Some(bytes);
     }
 
+    /// Returns a number that is equal for all waiters of one session, and for no others.
+    pub(crate) fn session(&self) -> usize {
+        Rc::as_ptr(&self.pipeline.0).addr()
+    }
+
     pub(crate) fn kind(&self) -> CommandKind {
         self.kind
     }

@@ -34,6 +34,8 @@ struct Wait {
     since: Mono,
     /// The index to apply first. `None` until the leader has replied to a new subscription.
     target: Option<Index>,
+    /// The number of queued reads when `target` was chosen.
+    reads: usize,
     timer: Sleep,
 }
 
@@ -70,7 +72,7 @@ impl Freshness {
 
     /// Returns true if the queued stale reads should wait for entries that are not applied
     /// yet. The caller must call [`Freshness::end_wait`] when it runs the reads.
-    pub(super) fn should_wait(&mut self, on: &mut Local) -> bool {
+    pub(super) fn should_wait(&mut self, on: &mut Local, reads: usize) -> bool {
         if !self.has_readers() || !on.other_leader().is_some_and(|it| on.is_reachable(it)) {
             return false;
         }
@@ -78,8 +80,9 @@ impl Freshness {
         let commits = &on.links.commits;
         let received = on.group().map_or(Index(0), |group| group.last().0);
         let newest = commits.announced().map(|announced| announced.max(received));
-        // The target must not advance during a wait, or continuous writes would prolong the wait.
-        let target = self.wait.as_ref().and_then(|wait| wait.target).or(newest);
+        // Only a new read advances the target, or continuous writes would prolong every wait.
+        let unchanged = self.wait.as_ref().filter(|wait| wait.reads == reads);
+        let target = unchanged.and_then(|wait| wait.target).or(newest);
         if !commits.is_asking() || target.is_some_and(|target| target <= on.applied()) {
             return false;
         }
@@ -87,9 +90,10 @@ impl Freshness {
         if self.debt_ends_at > now + DEBT_MAX {
             return false;
         }
-        let start = || Wait { since: now, target, timer: on.env.clock.sleep(WAIT_MAX) };
+        let start = || Wait { since: now, target, reads, timer: on.env.clock.sleep(WAIT_MAX) };
         let wait = self.wait.get_or_insert_with(start);
         wait.target = target;
+        wait.reads = reads;
         now.since(wait.since) < WAIT_MAX
     }
 

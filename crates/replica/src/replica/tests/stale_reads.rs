@@ -64,6 +64,23 @@ fn a_stale_read_that_arrives_before_the_commit_notification_sees_the_write() {
 }
 
 #[test]
+fn a_stale_read_that_joins_a_wait_also_sees_the_write_before_it() {
+    let mut cluster = cluster();
+    run(&mut cluster, READER, "GET k");
+    cluster.nodes[LEADER].replica.local.links.commits.on_tick(Mono(Duration::MAX));
+    run(&mut cluster, LEADER, "SET k v");
+    assert_eq!(run(&mut cluster, READER, "STRLEN k"), None);
+    // The leader announces a second entry before the follower has applied the first one.
+    let leader = &cluster.nodes[LEADER].replica;
+    let (first, term) = (leader.applied(), leader.term());
+    for index in [first, first.next()] {
+        cluster.nodes[READER].replica.hear(NodeId(1), Frame::Committed { index, term });
+    }
+    assert_eq!(run(&mut cluster, READER, "STRLEN k"), None);
+    assert_eq!(cluster.nodes[READER].replica.applied(), first);
+}
+
+#[test]
 fn only_a_follower_with_recent_stale_reads_is_notified_of_commits() {
     let mut cluster = cluster();
     assert!(notified_followers(&mut cluster).is_empty());
