@@ -132,6 +132,13 @@ fn the_chart_does_not_enable_always_primary_in_an_existing_cluster() {
 }
 
 #[test]
+fn always_primary_stays_enabled_if_the_image_is_upgraded_before_the_chart() {
+    let mut cluster = start(&[], &[CHART_OF_0_5]);
+    restart(&mut cluster, 1, CHART);
+    expect(&cluster, is_always_primary, true);
+}
+
+#[test]
 fn a_cluster_from_the_chart_of_0_5_keeps_always_primary_unless_a_flag_disables_it() {
     let mut cluster = start(&[], &[FORMATS_OF_0_5, CHART_OF_0_5]);
     upgrade(&mut cluster, CHART, |cluster| expect(cluster, is_always_primary, true));

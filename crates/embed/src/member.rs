@@ -66,7 +66,9 @@ impl Member {
             addr: config.client_addr.clone(),
             role: Role::Waiting,
             loading: true,
-            is_always_primary: config.always_primary,
+            // The stored default is not loaded yet.
+            is_always_primary: config.always_primary
+                || (config.inherits_always_primary && config.initial_always_primary),
             engine: config.cellar.kind().name(),
             ..Status::default()
         };

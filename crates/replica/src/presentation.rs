@@ -13,25 +13,32 @@ pub const PRESENTATION_FORMAT: u64 = 6;
 pub(crate) const RECORD: &[u8] = b"presentation";
 
 /// The values of the settings `always-primary` and `cluster-direct-routing`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Presentation {
     /// True if followers report themselves as primaries.
     pub is_always_primary: bool,
     /// True if Redis Cluster clients see the leaders of the shards as masters.
     pub has_direct_routing: bool,
+    /// True if the leader had `always-primary` enabled explicitly when it stored the record. That
+    /// is the case if a new image runs with the Helm chart of 0.5.0. When a later chart replaces
+    /// the setting with `initial-always-primary`, the mode must stay on.
+    pub had_explicit_always_primary: bool,
 }
 
 impl Presentation {
     pub(crate) fn encode(self) -> Bytes {
-        vec![u8::from(self.is_always_primary), u8::from(self.has_direct_routing)].into()
+        let flags =
+            [self.is_always_primary, self.has_direct_routing, self.had_explicit_always_primary];
+        flags.into_iter().map(u8::from).collect()
     }
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let is_always_primary = reader.bool()?;
         let has_direct_routing = reader.bool()?;
+        let had_explicit_always_primary = reader.bool()?;
         reader.end()?;
-        Ok(Self { is_always_primary, has_direct_routing })
+        Ok(Self { is_always_primary, has_direct_routing, had_explicit_always_primary })
     }
 }
 
@@ -42,9 +49,9 @@ mod tests {
 
     #[test]
     fn the_encoding_is_fixed() {
-        let presentation = Presentation { is_always_primary: true, has_direct_routing: false };
+        let presentation = Presentation { is_always_primary: true, ..Presentation::default() };
         let note = Note::Presentation(presentation);
-        assert_eq!(note.encode(), [14, 2, 1, 0].as_slice());
+        assert_eq!(note.encode(), [14, 3, 1, 0, 0].as_slice());
         assert_eq!(Note::decode(note.encode()), Ok(note));
     }
 }
