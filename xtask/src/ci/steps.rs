@@ -223,6 +223,13 @@ fn slow_tests(binary: &str, seed: Option<u32>) -> Result<Vec<Step>, Box<dyn Erro
         Step::lines("jobs", &["tests/jobs/run"])
             .requires("ruby -rsidekiq -e exit", "no Sidekiq: .ci/run install --full")
             .requires("unshare --net iptables --list-rules", "partitions need root and iptables"),
+        // Elections and expired locks fail this step, so it also needs idle cores.
+        Step::command("bad-day", CommandLine::of(&["bench/bad_day/run", binary]))
+            .requires(
+                "/usr/bin/python3 -c __import__('etcd3')",
+                "no python3-etcd3: .ci/run install --full",
+            )
+            .requires("unshare --net true", "a network namespace needs root"),
         Step::command(FIRST_IDLE, TestList::gate_processes().unlisted()),
         Step::command("guides", CommandLine::of(&["tests/guides/run", binary])),
         Step::lines("browser", &["tests/browser/run"]),
