@@ -13,6 +13,8 @@ Measures Quorate beside Redis, Valkey and etcd. See bench/README.md.
   --cases LIST      only cases whose name contains one of these, and only three nodes beside their baseline
   --before PATH     an older binary, whose three nodes take turns with the others
   --requests N      per run (default: as many as take 3 s, with --quick 1 s)
+  --seconds N       the minimum duration of a run; a shorter run is repeated with more requests
+  --secret          every Quorate cluster uses a cluster secret, as in production
   --runs K          of each, of which the median counts (default 3, with --quick 1)
   --keys N          distinct keys (default 100000)
   --quorate PATH    the binary (default: ../target/dist/quorate, after building it)
@@ -57,6 +59,10 @@ pub(crate) struct Flags {
     pub(crate) cases: Vec<String>,
     pub(crate) before: Option<PathBuf>,
     pub(crate) requests: Option<u64>,
+    /// The minimum duration of a run.
+    pub(crate) seconds: Option<u32>,
+    /// Whether every Quorate cluster uses a cluster secret.
+    pub(crate) secret: bool,
     runs: Option<usize>,
     pub(crate) keys: u64,
     pub(crate) quorate: Option<PathBuf>,
@@ -89,6 +95,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fa
         cases: Vec::new(),
         before: None,
         requests: None,
+        seconds: None,
+        secret: false,
         runs: None,
         keys: 100_000,
         quorate: None,
@@ -102,6 +110,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fa
             "--check" => flags.check = true,
             "--only" => only(&mut flags, &value()?)?,
             "--requests" => flags.requests = Some(positive("--requests", &value()?)?),
+            "--seconds" => flags.seconds = Some(positive("--seconds", &value()?)?),
+            "--secret" => flags.secret = true,
             "--runs" => flags.runs = Some(positive("--runs", &value()?)?),
             "--keys" => flags.keys = positive("--keys", &value()?)?,
             "--quorate" => flags.quorate = Some(value()?.into()),
@@ -164,7 +174,7 @@ mod tests {
 
     #[test]
     fn nonsense_is_refused() {
-        for line in ["--runs 0", "--runs", "--requests x", "--only put", "--fast"] {
+        for line in ["--runs 0", "--seconds 0", "--runs", "--requests x", "--only put", "--fast"] {
             assert!(of(line).is_err(), "{line}");
         }
     }

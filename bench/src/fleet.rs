@@ -178,10 +178,7 @@ impl Fleet {
             Kind::Quorate1Tls | Kind::Quorate3Tls => {
                 quorate::start_with_tls(tools, dir, kind.nodes())
             }
-            Kind::Quorate3Before => {
-                let before = tools.before.as_ref().ok_or_else(|| Fault::new("no --before"))?;
-                quorate::start_with(before, dir, kind.nodes(), &[])
-            }
+            Kind::Quorate3Before => quorate::start_before(tools, dir, kind.nodes()),
             Kind::Etcd1 | Kind::Etcd3 => etcd::start(dir, kind.nodes()),
         }?;
         let mut fleet = Self { kind, nodes };

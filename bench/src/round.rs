@@ -31,6 +31,10 @@ const SETTLE: Duration = Duration::from_millis(30);
 const IDLE_LOOK: Duration = Duration::from_millis(120);
 const IDLE_LOOKS_MAX: usize = 100;
 const REQUESTS_MAX: f64 = 5e6;
+/// How often a run is attempted until it lasts as long as `--seconds` requires.
+const DURATION_ATTEMPTS: usize = 5;
+/// A repeated run aims at this multiple of `--seconds`, so that few later runs are too short.
+const DURATION_MARGIN: f64 = 1.4;
 
 /// All runs of one contender, or the reason why there are none.
 #[derive(Debug)]
@@ -86,13 +90,13 @@ fn begin(case: &Case, stable: &mut Stable, tools: &Tools, flags: &Flags) -> (Out
 }
 
 /// Adds a sample to each row.
-fn run_once(outcome: &mut Outcome, requests: &[u64], stable: &mut Stable, flags: &Flags) {
-    for (row, &requests) in outcome.rows.iter_mut().zip(requests) {
+fn run_once(outcome: &mut Outcome, requests: &mut [u64], stable: &mut Stable, flags: &Flags) {
+    for (row, requests) in outcome.rows.iter_mut().zip(requests) {
         let (Ok(samples), Some(fleet)) = (&mut row.samples, stable.get(row.contender.kind)) else {
             continue;
         };
         eprint!(".");
-        match measure(&outcome.case, row.contender, fleet, requests, flags) {
+        match measure_long_enough(&outcome.case, row.contender, fleet, requests, flags) {
             Ok(sample) => samples.push(sample),
             Err(fault) => row.samples = Err(fault),
         }
@@ -115,6 +119,31 @@ fn warm_up(
     }
     let enough = (sample.ops_per_second * flags.seconds_per_run()).clamp(few as f64, REQUESTS_MAX);
     Ok(flags.requests.unwrap_or(enough as u64).min(large::requests_max(case.work, flags.keys)))
+}
+
+/// Discards a run that is shorter than `--seconds`, and increases `requests` for the next runs.
+fn measure_long_enough(
+    case: &Case,
+    contender: Contender,
+    fleet: &mut Fleet,
+    requests: &mut u64,
+    flags: &Flags,
+) -> Result<Sample, Fault> {
+    let Some(seconds) = flags.seconds else {
+        return measure(case, contender, fleet, *requests, flags);
+    };
+    let requests_max = large::requests_max(case.work, flags.keys);
+    for _ in 0..DURATION_ATTEMPTS {
+        let sample = measure(case, contender, fleet, *requests, flags)?;
+        let enough = sample.ops_per_second * f64::from(seconds);
+        if *requests as f64 >= enough {
+            return Ok(sample);
+        }
+        // A very short run can report an infinite rate, so the growth of each step is limited.
+        let wanted = (enough * DURATION_MARGIN) as u64;
+        *requests = wanted.min(*requests * 100).min(requests_max);
+    }
+    Err(Fault::new(format!("no run lasted {seconds} s; reduce --seconds")))
 }
 
 fn measure(

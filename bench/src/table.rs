@@ -7,14 +7,15 @@ use crate::case::{Case, Contender};
 use crate::round::{Outcome, Row};
 use crate::sample::{Sample, median, spread};
 
-const HEADER: [&str; 11] = [
+const HEADER: [&str; 12] = [
     "case",
     "server",
     "ops/s",
     "p50 ms",
     "p99 ms",
+    "ops/s spread",
     "CPU us/op",
-    "spread",
+    "CPU spread",
     "asked node",
     "batch",
     "peak MiB",
@@ -63,13 +64,17 @@ fn cells(outcome: &Outcome, row: &Row) -> Vec<String> {
         return cells;
     };
     let of = |field: fn(&Sample) -> f64| median(samples.iter().map(field)).unwrap_or(f64::NAN);
-    let cpu: Vec<f64> = samples.iter().map(|it| it.cpu_us).collect();
+    let spread_of = |field: fn(&Sample) -> f64| {
+        let values: Vec<f64> = samples.iter().map(field).collect();
+        spread(&values).map_or("-".to_owned(), |it| format!("{:.0}%", it * 100.0))
+    };
     let batch = median(samples.iter().filter_map(|it| it.batch));
     cells.push(format!("{:.0}", of(|it| it.ops_per_second)));
     cells.push(format!("{:.2}", of(|it| it.p50_ms)));
     cells.push(format!("{:.2}", of(|it| it.p99_ms)));
+    cells.push(spread_of(|it| it.ops_per_second));
     cells.push(format!("{:.2}", of(|it| it.cpu_us)));
-    cells.push(spread(&cpu).map_or("-".to_owned(), |it| format!("{:.0}%", it * 100.0)));
+    cells.push(spread_of(|it| it.cpu_us));
     cells.push(format!("{:.2}", of(|it| it.asked_us)));
     cells.push(batch.map_or("-".to_owned(), |it| format!("{it:.1}")));
     cells.push(format!("{:.0}", of(|it| it.peak_mib)));

@@ -15,6 +15,8 @@ pub(crate) struct Tools {
     pub(crate) before: Option<PathBuf>,
     /// Whether `serve` supports `--read-mode`: older binaries have no leases to measure.
     pub(crate) read_mode: bool,
+    /// Whether every Quorate cluster uses a cluster secret.
+    pub(crate) secret: bool,
 }
 
 pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
@@ -51,7 +53,7 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     }
     let before =
         flags.before.as_ref().map(|path| std::fs::canonicalize(path).context(path.display()));
-    Ok(Tools { quorate, before: before.transpose()?, read_mode })
+    Ok(Tools { quorate, before: before.transpose()?, read_mode, secret: flags.secret })
 }
 
 /// Prints its version, because the `PATH` decides which one is measured.

@@ -89,7 +89,7 @@ fn replicas_and_members_that_are_apart_are_measured() {
     }
     let quorate = quorate().display().to_string();
     let small = ["--only", "peers", "--quick", "--requests", "800", "--keys", "200"];
-    let output = bench(&[&small[..], &["--quorate", &quorate]].concat());
+    let output = bench(&[&small[..], &["--secret", "--quorate", &quorate]].concat());
     let (table, said) = (String::from_utf8_lossy(&output.stdout), output.stderr.escape_ascii());
     assert!(output.status.success() && !table.contains("no numbers"), "{table}\n{said}");
     let is_apart = |line: &&str| line.starts_with("| SET 1x1") && line.contains("apart, leader");

@@ -16,8 +16,20 @@ pub(super) fn start(
     count: usize,
     flags: &[&str],
 ) -> Result<Vec<Node>, Fault> {
-    let flags: Vec<_> = flags.iter().map(|&flag| flag.to_owned()).collect();
-    start_with(&tools.quorate, dir, count, &flags)
+    let mut all = shared_flags(tools, dir)?;
+    all.extend(flags.iter().map(|&flag| flag.to_owned()));
+    start_with(&tools.quorate, dir, count, &all)
+}
+
+/// Starts nodes with the binary of `--before`.
+pub(super) fn start_before(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+    let before = tools.before.as_ref().ok_or_else(|| Fault::new("no --before"))?;
+    start_with(before, dir, count, &shared_flags(tools, dir)?)
+}
+
+/// The flags that all Quorate contenders use.
+fn shared_flags(tools: &Tools, dir: &Path) -> Result<Vec<String>, Fault> {
+    if tools.secret { secret_flags(dir) } else { Ok(Vec::new()) }
 }
 
 /// Starts nodes that encrypt their connections to each other.
@@ -26,9 +38,14 @@ pub(super) fn start_with_secret(
     dir: &Path,
     count: usize,
 ) -> Result<Vec<Node>, Fault> {
+    start_with(&tools.quorate, dir, count, &secret_flags(dir)?)
+}
+
+/// Writes a cluster secret to `dir`, and returns the flags that select it.
+fn secret_flags(dir: &Path) -> Result<Vec<String>, Fault> {
     let secret = dir.join("secret");
     std::fs::write(&secret, "it protects nothing but numbers").context("write a secret")?;
-    start(tools, dir, count, &["--cluster-secret-file", &secret.display().to_string()])
+    Ok(vec!["--cluster-secret-file".to_owned(), secret.display().to_string()])
 }
 
 /// The CA of the certificate that nodes with TLS have.
@@ -43,8 +60,11 @@ pub(super) fn start_with_tls(tools: &Tools, dir: &Path, count: usize) -> Result<
 
 /// Starts nodes whose messages to each other are delayed.
 pub(super) fn start_apart(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+    let shared = shared_flags(tools, dir)?;
     start_each(&tools.quorate, dir, count, |port| {
-        Ok(vec!["--peer-advertise".to_owned(), format!("127.0.0.1:{}", relay::start(port)?)])
+        let mut all = shared.clone();
+        all.extend(["--peer-advertise".to_owned(), format!("127.0.0.1:{}", relay::start(port)?)]);
+        Ok(all)
     })
 }
 
