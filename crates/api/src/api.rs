@@ -96,8 +96,8 @@ pub trait Api {
 /// In a sharded cluster, only commands with the same [scope](crate::scope::Scope) are executed in
 /// order.
 pub trait Session {
-    /// Submits a command that has the READ or WRITE flag. Never blocks: if the queue is full, the
-    /// command fails with [`Error::Overloaded`].
+    /// Submits a command that has the READ or WRITE flag. Never blocks: under overload, a write
+    /// waits in the session for its turn. The caller must limit its outstanding commands.
     fn submit(&mut self, call: Call<'_>);
     /// Submits a transaction (MULTI/EXEC). The reply is `Reply::Array`, or `Reply::NilArray` if a
     /// watched key has changed.
@@ -133,6 +133,10 @@ pub trait Session {
     /// Unblocks a blocked command as if it had timed out. The reply arrives through `poll_answer`
     /// as usual.
     fn cut_short(&mut self);
+    /// Cancels the write that is waiting for its turn, if any, and all later commands, because the
+    /// client no longer wants their replies. The cancelled commands fail as not applied.
+    #[doc(hidden)]
+    fn withdraw(&mut self) {}
     /// Identifies the client of subsequent blocking commands, so that nothing is
     /// popped for the client after it has disconnected.
     #[doc(hidden)]
@@ -147,4 +151,22 @@ pub trait Session {
     /// # Errors
     /// The member is still loading its data.
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error>;
+}
+
+/// Waits for the next reply of `session`. Dropping the future [withdraws](Session::withdraw) the
+/// session's commands that have not started.
+pub async fn reply_or_withdraw(session: &mut dyn Session) -> Answer {
+    struct Guard<'a>(&'a mut dyn Session);
+
+    impl Drop for Guard<'_> {
+        fn drop(&mut self) {
+            // During a panic, the node's state may still be borrowed.
+            if !std::thread::panicking() && self.0.outstanding() > 0 {
+                self.0.withdraw();
+            }
+        }
+    }
+
+    let guard = Guard(session);
+    std::future::poll_fn(|cx| guard.0.poll_answer(cx)).await
 }

@@ -9,6 +9,8 @@ use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::acl::AclVersion;
+use crate::api::reply_or_withdraw;
+use crate::versioned::first;
 use crate::versioned::watch::{self, WatchRequest, Watcher};
 use crate::{
     AdminReply, AdminRequest, Answer, Api, Backup, Consistency, Error, Figures, OwnedCall, Session,
@@ -42,7 +44,7 @@ pub enum Request {
     Administer(AdminRequest, oneshot::Sender<Result<AdminReply, Error>>),
 }
 
-/// Requests that wait for the node's thread; beyond it callers are told [`Error::Overloaded`].
+/// The maximum number of requests that wait for the node's thread. Further callers wait too.
 const QUEUE_MAX: usize = 16 * 1024;
 
 /// A thread-safe handle for sending requests to a member.
@@ -60,23 +62,17 @@ pub fn channel() -> (Handle, Requests) {
     (Handle { requests }, receiver)
 }
 
-fn refused(error: &mpsc::error::TrySendError<Request>) -> Error {
-    match error {
-        mpsc::error::TrySendError::Full(_) => {
-            Error::Overloaded { reason: "this node's request queue is full; retry later".into() }
-        }
-        mpsc::error::TrySendError::Closed(_) => {
-            Error::Stopped { reason: "this node has been shut down".into() }
-        }
-    }
-}
-
 /// The node's thread ended while a request was with it.
 const LOST: Error = Error::Unknown {
     reason: std::borrow::Cow::Borrowed("the node was shut down before it answered"),
 };
 
 impl Handle {
+    async fn send(&self, request: Request) -> Result<(), Error> {
+        let sent = self.requests.send(request).await;
+        sent.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
+    }
+
     /// Executes a command.
     ///
     /// # Errors
@@ -84,7 +80,7 @@ impl Handle {
     /// safe.
     pub async fn call(&self, call: OwnedCall) -> Answer {
         let (sender, receiver) = oneshot::channel();
-        self.requests.try_send(Request::Call(call, sender)).map_err(|error| refused(&error))?;
+        self.send(Request::Call(call, sender)).await?;
         receiver.await.unwrap_or(Err(LOST))
     }
 
@@ -96,7 +92,7 @@ impl Handle {
     pub async fn call_under(&self, acl_version: AclVersion, call: OwnedCall) -> Answer {
         let (sender, receiver) = oneshot::channel();
         let request = Request::CallUnder(acl_version, call, sender);
-        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        self.send(request).await?;
         receiver.await.unwrap_or(Err(LOST))
     }
 
@@ -108,27 +104,27 @@ impl Handle {
     pub async fn transact(&self, transaction: Transaction) -> Answer {
         let (sender, receiver) = oneshot::channel();
         let request = Request::Transact(transaction, sender);
-        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        self.send(request).await?;
         receiver.await.unwrap_or(Err(LOST))
     }
 
     /// The member's status.
     ///
     /// # Errors
-    /// [`Error::Stopped`] or [`Error::Overloaded`].
+    /// [`Error::Stopped`].
     pub async fn status(&self) -> Result<Status, Error> {
         let (sender, receiver) = oneshot::channel();
-        self.requests.try_send(Request::Status(sender)).map_err(|error| refused(&error))?;
+        self.send(Request::Status(sender)).await?;
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
     /// Returns the member's metrics.
     ///
     /// # Errors
-    /// [`Error::Stopped`] or [`Error::Overloaded`].
+    /// [`Error::Stopped`].
     pub async fn figures(&self) -> Result<Figures, Error> {
         let (sender, receiver) = oneshot::channel();
-        self.requests.try_send(Request::Figures(sender)).map_err(|error| refused(&error))?;
+        self.send(Request::Figures(sender)).await?;
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
@@ -139,7 +135,7 @@ impl Handle {
     /// safe.
     pub async fn catch_up(&self) -> Result<(), Error> {
         let (sender, receiver) = oneshot::channel();
-        self.requests.try_send(Request::CatchUp(sender)).map_err(|error| refused(&error))?;
+        self.send(Request::CatchUp(sender)).await?;
         receiver
             .await
             .unwrap_or(Err(Error::Stopped { reason: "this node has been shut down".into() }))
@@ -153,7 +149,7 @@ impl Handle {
     pub async fn back_up(&self, consistency: Consistency) -> Result<Backup, Error> {
         let (sender, receiver) = oneshot::channel();
         let request = Request::BackUp(consistency, sender);
-        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        self.send(request).await?;
         let gone = Error::Stopped { reason: "this node has been shut down".into() };
         receiver.await.unwrap_or(Err(gone))
     }
@@ -166,9 +162,7 @@ impl Handle {
     /// safe.
     pub async fn back_up_on_schedule(&self) -> Result<Backup, Error> {
         let (sender, receiver) = oneshot::channel();
-        self.requests
-            .try_send(Request::BackUpOnSchedule(sender))
-            .map_err(|error| refused(&error))?;
+        self.send(Request::BackUpOnSchedule(sender)).await?;
         let gone = Error::Stopped { reason: "this node has been shut down".into() };
         receiver.await.unwrap_or(Err(gone))
     }
@@ -176,10 +170,10 @@ impl Handle {
     /// The revision of the versioned keys that this member has applied.
     ///
     /// # Errors
-    /// [`Error::Stopped`] or [`Error::Overloaded`].
+    /// [`Error::Stopped`].
     pub async fn revision(&self) -> Result<i64, Error> {
         let (sender, receiver) = oneshot::channel();
-        self.requests.try_send(Request::Revision(sender)).map_err(|error| refused(&error))?;
+        self.send(Request::Revision(sender)).await?;
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
@@ -194,7 +188,7 @@ impl Handle {
     ) -> Result<Watcher, Error> {
         let (sender, receiver) = oneshot::channel();
         let request = Request::Watch(acl_version, request, sender);
-        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        self.send(request).await?;
         let gone = Error::Stopped { reason: "this node has been shut down".into() };
         receiver.await.unwrap_or(Err(gone))
     }
@@ -207,7 +201,7 @@ impl Handle {
     pub async fn administer(&self, request: AdminRequest) -> Result<AdminReply, Error> {
         let (sender, receiver) = oneshot::channel();
         let request = Request::Administer(request, sender);
-        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        self.send(request).await?;
         receiver.await.unwrap_or(Err(LOST))
     }
 }
@@ -262,8 +256,15 @@ where
     }
 }
 
-/// Sends the session's answer. If the caller has gone, it is dropped, as for a closed connection.
-async fn answer(mut session: Box<dyn Session>, sender: oneshot::Sender<Answer>) {
-    let answer = std::future::poll_fn(|cx| session.poll_answer(cx)).await;
-    drop(sender.send(answer));
+/// Sends the session's answer. If the caller leaves first, a command that has not started is
+/// cancelled, as for a closed connection.
+async fn answer(mut session: Box<dyn Session>, mut sender: oneshot::Sender<Answer>) {
+    let reply = async { Some(reply_or_withdraw(&mut *session).await) };
+    let departure = async {
+        sender.closed().await;
+        None
+    };
+    if let Some(answer) = first(reply, departure).await {
+        drop(sender.send(answer));
+    }
 }

@@ -36,31 +36,35 @@ pub const DATABASES: u8 = 16;
 /// The maximum number of decoded commands that can await replies on one connection. At this limit,
 /// the node stops reading from the socket.
 pub const PIPELINE_COMMANDS_MAX: usize = 16 * 1024;
+/// The maximum size of the commands that can await replies on one connection. At this limit, the
+/// node stops reading from the socket.
+pub const PIPELINE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The minimum size of the pool for the requests and replies of all clients of a node.
+pub const BUFFER_POOL_BYTES_MIN: usize = 2 * COMMAND_BYTES_MAX;
+/// The maximum size of that pool, which also applies to a node without a memory limit.
+pub const BUFFER_POOL_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 /// The size of unsent replies above which a connection's commands are paused, provided that the
-/// total for all connections also exceeds [`UNREAD_BYTES_EASY`]. The pause ends when the client
+/// buffers of all connections also exceed [`UNREAD_BYTES_EASY`]. The pause ends when the client
 /// reads, or is assumed to read only after writing its whole pipeline.
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
-/// The maximum size of a reply plus the unsent replies before it. A reply that exceeds this limit
-/// is refused.
+/// The maximum size of a reply.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The maximum total size of unread replies on a node, above which requests fail with `Overloaded`.
-/// The limit is no higher than the largest reply, because the host needs this memory in addition to
-/// the data.
+/// The total size of all buffers up to which no read fails with `Overloaded`, however small the
+/// node's buffer pool is.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
-/// The total size of unread replies on a node up to which no connection is paused for reading
-/// slowly.
+/// The total size of all buffers above which connections are paused for reading slowly. The
+/// threshold is proportionally lower in a buffer pool that is smaller than the maximum.
 pub const UNREAD_BYTES_EASY: usize = UNREAD_BYTES_MAX / 4;
 /// How long a connection stays paused while its client reads nothing. After that, the node assumes
 /// that the client reads only after writing its whole pipeline, as most clients do.
 pub const UNREAD_PAUSE_MS_MAX: u64 = 250;
-/// The size of unread replies that each connection is always allowed, regardless of the usage of
-/// other connections.
+/// The size of the buffers that each connection is always allowed, regardless of the usage of other
+/// connections.
 pub const UNREAD_BYTES_FREE: usize = 64 * 1024;
-/// How long a client can stop reading a large reply while that reply's memory causes other requests
-/// to be refused. After that, the node closes the connection.
+/// How long a client can stop reading while its connection can neither buffer more commands nor
+/// close. After that, the node closes the connection.
 pub const UNREAD_STALL_MS_MAX: u64 = 30_000;
-/// The maximum total size of unfinished commands on a node, above which requests fail with
-/// `Overloaded`.
+/// The maximum total size of the writes that other members have forwarded to a leader.
 pub const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The default limit for connections to a node.
 pub const CONNECTIONS_MAX: usize = 10_000;

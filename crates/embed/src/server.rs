@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::buffers::Pool;
+use quorate_api::load::Ledger;
 use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
@@ -234,6 +236,23 @@ fn separate_http_port(bound: &[Bound]) -> Option<u16> {
     port.filter(|_| !told.takes(Protocol::Http))
 }
 
+/// Adds everything to the node's configuration that the server derives or creates.
+fn complete_config(env: &Env, node: &mut Config, bound: &[Bound]) -> Result<(), ServeError> {
+    find_addrs(node, bound);
+    node.secret = encrypting(env, node.secret.clone())?;
+    // The caller may have cloned one configuration for several nodes.
+    node.buffers = Pool::default();
+    node.ledger = Ledger::default();
+    node.buffers.set_max_memory(node.max_memory_bytes);
+    Ok(())
+}
+
+/// Returns the task that evicts stalled clients when other clients need their memory.
+fn supervise_buffers(env: &Env, node: &Config) -> Task {
+    let clock = Arc::clone(&env.clock);
+    Box::pin(node.buffers.clone().supervise(move |pause| clock.sleep(pause)))
+}
+
 /// Sets the addresses for others, unless they are in the settings.
 fn find_addrs(node: &mut Config, bound: &[Bound]) {
     if node.peer_addr.is_empty() {
@@ -307,8 +326,7 @@ impl Server {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
         let (bound, for_probes) = bind(env, listeners, &node)?;
-        find_addrs(&mut node, &bound);
-        node.secret = encrypting(env, node.secret)?;
+        complete_config(env, &mut node, &bound)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
         let (capacity, clients) = capacity_for(env, &node, connections_max);
         let (member, keep_alive) = (Member::new(env, &node), KeepAlive::default());
@@ -338,6 +356,7 @@ impl Server {
             ..http_options(env, &node, &audit)
         };
         let mut tasks = warnings::of(&options, &handle, env);
+        tasks.push(supervise_buffers(env, &node));
         let io_threads = IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?;
         let fronts = Fronts {
             member: member.clone(),
@@ -574,6 +593,7 @@ fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Us
 fn resp_options(node: &Config) -> quorate_resp::Options {
     quorate_resp::Options {
         tap: node.tap.clone(),
+        buffers: node.buffers.clone(),
         is_unlocked: node.unlock,
         version: node.version.to_owned(),
         master_name: node.master_name.clone(),

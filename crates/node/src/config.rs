@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
+use quorate_api::buffers::Pool;
+use quorate_api::load::Ledger;
 use quorate_api::traffic::Tap;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
@@ -181,6 +183,12 @@ pub struct Config {
     /// The observers of traffic, which all members and front-ends of this node share.
     #[doc(hidden)]
     pub tap: Tap,
+    /// The memory for requests and replies, which all members and front-ends of this node share.
+    #[doc(hidden)]
+    pub buffers: Pool,
+    /// The write load by user, to which all members of this node report.
+    #[doc(hidden)]
+    pub ledger: Ledger,
 }
 
 /// The cache size of a disk engine opened by an offline tool.
@@ -328,6 +336,8 @@ impl Config {
             counted: None,
             shard_starter: None,
             tap: Tap::default(),
+            buffers: Pool::default(),
+            ledger: Ledger::default(),
         }
     }
 }

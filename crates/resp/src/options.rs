@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_api::Consistency;
 use quorate_api::audit::Audit;
+use quorate_api::buffers::Pool;
 use quorate_api::limits::CONNECTIONS_MAX;
 use quorate_api::traffic::Tap;
 use quorate_env::net::Certificate;
@@ -83,6 +84,8 @@ pub struct Options {
     pub audit: Audit,
     /// The node's observers of traffic.
     pub tap: Tap,
+    /// The node's memory for requests and replies.
+    pub buffers: Pool,
     /// The certificates for INFO.
     pub certificates: Option<Certificates>,
 }
@@ -102,6 +105,7 @@ impl Default for Options {
             consistency: Consistency::Linearizable,
             audit: Audit::default(),
             tap: Tap::default(),
+            buffers: Pool::default(),
             certificates: None,
         }
     }

@@ -45,6 +45,9 @@ impl Node {
     /// members enforce the smallest limit that any member reports.
     pub fn limit_memory(&self, bytes: u64) {
         let driver = &mut *self.driver.borrow_mut();
+        if !driver.local.is_shard() && !driver.local.config.keeps_on_disk() {
+            driver.local.config.buffers.set_max_memory(bytes);
+        }
         driver.health.gossip.limit_memory(&mut driver.replica, bytes);
     }
 

@@ -1,0 +1,264 @@
+//! The handles through which a connection records its buffers in the pool.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+
+use super::Pool;
+use super::state::Ticket;
+use crate::acl::DEFAULT_USER;
+use crate::limits::UNREAD_BYTES_FREE;
+
+/// The part of an account that the pool reads.
+#[derive(Debug, Default)]
+pub(super) struct Balance {
+    /// The account's key in the pool, assigned when the account is first counted.
+    pub(super) id: AtomicU64,
+    /// The sum of all charges.
+    pub(super) bytes: AtomicUsize,
+    /// The number of bytes that the client has sent or read.
+    pub(super) transferred: AtomicUsize,
+    pub(super) awaits_client: AtomicBool,
+    pub(super) is_evicted: AtomicBool,
+    /// The account holds replies that are on their way to a connection, and cannot be evicted.
+    pub(super) is_internal: bool,
+    owner: Mutex<Owner>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Owner {
+    pub(super) user: Bytes,
+    pub(super) waker: Option<Waker>,
+}
+
+impl Balance {
+    pub(super) fn owner(&self) -> MutexGuard<'_, Owner> {
+        self.owner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One connection's part of the [`Pool`]. A clone refers to the same account.
+#[derive(Clone, Debug)]
+pub struct Account {
+    pool: Pool,
+    balance: Arc<Balance>,
+}
+
+/// Creates an account in a pool of its own.
+impl Default for Account {
+    fn default() -> Self {
+        Pool::default().account()
+    }
+}
+
+impl Pool {
+    /// Opens an account for a connection of the user `default`. The connection must watch
+    /// [`Account::poll_evicted`].
+    pub fn account(&self) -> Account {
+        self.open(Balance::default(), Bytes::from_static(DEFAULT_USER))
+    }
+
+    /// Opens an account for replies that the connections of `user` have not collected yet. The name
+    /// is empty if the replies belong to many users.
+    pub fn internal_account(&self, user: Bytes) -> Account {
+        let awaits_client = AtomicBool::new(true);
+        self.open(Balance { is_internal: true, awaits_client, ..Balance::default() }, user)
+    }
+
+    fn open(&self, balance: Balance, user: Bytes) -> Account {
+        let owner = Mutex::new(Owner { user, waker: None });
+        Account { pool: self.clone(), balance: Arc::new(Balance { owner, ..balance }) }
+    }
+}
+
+impl Account {
+    /// Returns the pool to which the account belongs.
+    #[inline]
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    /// Returns the sum of the account's charges.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.balance.bytes.load(Relaxed)
+    }
+
+    /// Attributes the account to `user`.
+    pub fn set_user(&self, user: &Bytes) {
+        let mut owner = self.balance.owner();
+        if owner.user == user {
+            return;
+        }
+        owner.user = user.clone();
+        drop(owner);
+        if self.bytes() > UNREAD_BYTES_FREE {
+            self.pool.update(|state| state.recount(&self.balance));
+        }
+    }
+
+    /// Counts `bytes` until the returned charge is dropped, regardless of the pool's limit.
+    pub fn charge(&self, bytes: usize) -> Charge {
+        let mut charge = Charge { account: self.clone(), bytes: 0, waiting: None, overdraft: None };
+        charge.set(bytes);
+        charge
+    }
+
+    /// Returns whether the connection should start no further request until some of its own
+    /// requests have completed or its client has read some replies.
+    #[inline]
+    pub fn must_pause(&self) -> bool {
+        self.pool.is_tight()
+            && self.bytes() > UNREAD_BYTES_FREE
+            && !self.pool.update(|state| state.is_within_share(&self.balance, 0))
+    }
+
+    /// Records whether only the client can free the account's memory, by reading its replies or by
+    /// sending the rest of a request. The flag must be false while the client waits for the node.
+    #[inline]
+    pub fn set_awaits_client(&self, awaits_client: bool) {
+        self.balance.awaits_client.store(awaits_client, Relaxed);
+    }
+
+    /// Records that the client has sent or read `bytes`, and so is not stalled.
+    #[inline]
+    pub fn record_transfer(&self, bytes: usize) {
+        self.balance.transferred.fetch_add(bytes, Relaxed);
+    }
+
+    /// Returns whether the connection must close, because other clients need its memory.
+    #[inline]
+    pub fn is_evicted(&self) -> bool {
+        self.balance.is_evicted.load(Relaxed)
+    }
+
+    /// Resolves when [`Account::is_evicted`] becomes true. Only the latest caller is woken.
+    pub fn poll_evicted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut owner = self.balance.owner();
+        if !owner.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            owner.waker = Some(cx.waker().clone());
+        }
+        if self.is_evicted() { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+/// Bytes that count against an [`Account`] until the charge is dropped.
+#[derive(Debug)]
+pub struct Charge {
+    account: Account,
+    bytes: usize,
+    /// The charge's position in the queue for memory, and the number of bytes that it asked for.
+    waiting: Option<(Ticket, usize)>,
+    /// Set if this charge has been allowed to overdraw the pool.
+    overdraft: Option<Ticket>,
+}
+
+impl Charge {
+    /// Returns the charged account.
+    #[inline]
+    pub fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Returns the size of the charge.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether the charge overdraws the pool. Its owner must then finish its current
+    /// request and shrink the charge before starting another, so that others get their turn.
+    #[inline]
+    pub fn is_overdrawn(&self) -> bool {
+        self.overdraft.is_some()
+    }
+
+    /// Changes the charge to `bytes`, regardless of the pool's limit. Use this for memory that is
+    /// already allocated, or has been freed.
+    #[inline]
+    pub fn set(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.change(bytes);
+        }
+    }
+
+    fn change(&mut self, bytes: usize) {
+        let Account { pool, balance } = &self.account;
+        let previous = std::mem::replace(&mut self.bytes, bytes);
+        // The sum wraps too, so this subtracts if the charge shrinks.
+        let difference = bytes.wrapping_sub(previous);
+        let before = balance.bytes.fetch_add(difference, Relaxed);
+        if balance.is_internal && bytes < previous {
+            self.account.record_transfer(previous - bytes);
+        }
+        if before.max(before.wrapping_add(difference)) <= UNREAD_BYTES_FREE && !self.is_overdrawn()
+        {
+            return;
+        }
+        pool.update(|state| {
+            state.recount(balance);
+            if bytes < previous {
+                self.overdraft.take_if(|ticket| state.end_overdraft(*ticket, bytes));
+            }
+        });
+    }
+
+    /// Raises the charge to at least `bytes` as soon as the pool allows that. After `Pending`, call
+    /// this method again or call [`Charge::stop_waiting`].
+    ///
+    /// The caller must limit `bytes` to the size of about one request, and should ask for all of it
+    /// at once. A task must not wait on one charge while only that task can release another.
+    pub fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+        loop {
+            let Account { pool, balance } = &self.account;
+            if let Some((ticket, more)) = self.waiting {
+                let Some(overdraws) = pool.update(|state| state.claim(ticket, cx.waker())) else {
+                    return Poll::Pending;
+                };
+                self.waiting = None;
+                self.bytes += more;
+                self.overdraft = overdraws.then_some(ticket);
+            }
+            let more = bytes.saturating_sub(self.bytes);
+            if more == 0 || self.is_overdrawn() || self.account.bytes() + more <= UNREAD_BYTES_FREE
+            {
+                self.set(self.bytes + more);
+                return Poll::Ready(());
+            }
+            match pool.update(|state| state.request(balance, more, cx.waker())) {
+                Some(ticket) => self.waiting = Some((ticket, more)),
+                None => self.bytes += more,
+            }
+        }
+    }
+
+    /// Waits for [`Charge::poll_grow`]. If the future is dropped, drop the charge too.
+    pub async fn grow(&mut self, bytes: usize) {
+        poll_fn(|cx| self.poll_grow(cx, bytes)).await;
+    }
+
+    /// Returns whether the charge is queued for memory.
+    #[inline]
+    pub fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    /// Leaves the queue for memory, and returns any memory that was granted in the meantime.
+    #[inline]
+    pub fn stop_waiting(&mut self) {
+        if let Some((ticket, more)) = self.waiting.take() {
+            let Account { pool, balance } = &self.account;
+            pool.update(|state| state.cancel(ticket, balance, more));
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.stop_waiting();
+        self.set(0);
+    }
+}
