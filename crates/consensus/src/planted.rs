@@ -209,6 +209,10 @@ bugs! {
     ElementNotReturned,
     /// An element whose reply was never written is returned twice.
     ElementReturnedTwice,
+    /// A write that fails, as in an election, keeps its part of the admission window.
+    PermitLeaksAtElection,
+    /// A read starts although an earlier write of its session still waits for admission.
+    ReadOvertakesWaitingWrite,
 }
 
 thread_local! {

@@ -151,6 +151,7 @@ pub(crate) async fn serve(
                 let mut session = api.open();
                 let execution = execute(&env, &mut *session, &work, limits);
                 let result = unless_gone(&mut answer, execution).await;
+                session.withdraw();
                 drop(result.map(|result| answer.send(result)));
             }),
             Request::Consume(work, caller, patience, answer) => {

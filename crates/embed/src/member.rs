@@ -412,6 +412,12 @@ impl Session for Early {
         }
     }
 
+    fn withdraw(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.withdraw();
+        }
+    }
+
     fn cut_short(&mut self) {
         if let Some(session) = &mut self.session {
             session.cut_short();

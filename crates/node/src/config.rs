@@ -244,6 +244,8 @@ impl Config {
             patience: self.patience,
             busy_reply_threshold: self.busy_reply_threshold,
             txn_limits: TxnLimits::new(self.txn_ops_max),
+            buffers: self.buffers.clone(),
+            ledger: self.ledger.clone(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::buffers::Pool;
 use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -108,6 +109,10 @@ impl Session for NodeSession {
         self.pipeline.set_recipient(recipient);
     }
 
+    fn withdraw(&mut self) {
+        self.driver.borrow_mut().replica.withdraw(&self.pipeline);
+    }
+
     fn cut_short(&mut self) {
         if let Some(blocked_read) = &mut self.blocked_read {
             blocked_read.cut_short();
@@ -140,6 +145,16 @@ impl Node {
     /// [`FullScope`]). The command is rejected unless this group owns that data.
     pub fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Box::new(NodeSession::open(&self.driver))
+    }
+
+    /// Returns the node's memory for requests and replies.
+    pub fn buffers(&self) -> Pool {
+        self.with(|it| it.local.config.buffers.clone())
+    }
+
+    /// Returns the cost of the clients' writes that are admitted but not yet answered.
+    pub fn admitted_cost(&self) -> u64 {
+        self.driver.borrow().replica.admitted_cost()
     }
 
     /// How long a command waits for a leader.

@@ -5,7 +5,6 @@ pub(crate) mod addressees;
 pub(crate) mod carry;
 
 pub(crate) mod error;
-pub(crate) mod lag;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
 pub(crate) mod prefetch;
@@ -402,14 +401,14 @@ impl Replica {
         self.tickets.call_for_all_tickets(&mut self.local);
     }
 
-    /// Continues commands that waited for earlier ones of their session.
+    /// Continues commands that waited for earlier ones of their session, or for admission.
     pub fn release_held(&mut self) -> bool {
         let released = std::mem::take(&mut self.local.released);
         let mut any = false;
         for pipeline in released {
             any |= self.go_on(&pipeline);
         }
-        any
+        self.admit_waiting() || any
     }
 
     /// Frees some unused memory. If there is much, it frees as much as the time allows.

@@ -26,6 +26,8 @@ pub(crate) struct Availability {
     pub(crate) led_at: Mono,
     /// Ticks since `led_at`. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
+    /// Ticks since this node could last send commands to a leader and apply their entries.
+    pub(crate) unserved_ticks: u32,
     /// Why this node asks for no votes, although it reaches a majority.
     held_back: Option<HeldBack>,
 }

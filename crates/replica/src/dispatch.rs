@@ -14,6 +14,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::admission::demand::Demand;
 use crate::entry;
 use crate::propose::free_space::OVER_MEMORY;
 use crate::replica::Replica;
@@ -66,7 +67,10 @@ impl Replica {
         {
             return;
         }
-        let kind = if call.spec.asked_for(call.args).is_write() {
+        let asked = call.spec.asked_for(call.args);
+        let mut demand = Demand::default();
+        let kind = if asked.is_write() {
+            demand = Demand::of_command(asked, call.args);
             self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
@@ -87,9 +91,9 @@ impl Replica {
         if makes_values(call.spec) {
             pipeline.remakes();
         }
-        let mark = Mark::of(self.keyspace(), pipeline);
+        let mark = self.identify(pipeline);
         let name = call.idempotency.filter(|_| kind.is_write());
-        self.take_in(pipeline, kind, 1, |out| {
+        self.take_in(pipeline, (kind, demand), 1, |out| {
             encode(out, &mark, name, |out| entry::put_command(out, call));
         });
     }
@@ -153,37 +157,56 @@ impl Replica {
         if calls.iter().any(|call| makes_values(call.spec)) {
             pipeline.remakes();
         }
-        let mark = Mark::of(self.keyspace(), pipeline);
+        let mark = self.identify(pipeline);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        self.take_in(pipeline, kind, calls.len() + 1, |out| encode(out, &mark, name, put));
+        let demand = if reads { Demand::default() } else { Demand::of_transaction(transaction) };
+        self.take_in(pipeline, (kind, demand), calls.len() + 1, |out| {
+            encode(out, &mark, name, put);
+        });
+    }
+
+    /// Attributes the session's next command to its user, and returns the command's mark.
+    #[inline]
+    fn identify(&mut self, pipeline: &Pipeline) -> Mark {
+        let mark = Mark::of(self.keyspace(), pipeline);
+        let acl_version = mark.conditions.acl_version;
+        pipeline.identify(acl_version, || self.admission.user(&self.local, acl_version));
+        mark
     }
 
     /// Takes a command in that was not refused.
     fn take_in(
         &mut self,
         pipeline: &Pipeline,
-        kind: CommandKind,
+        (kind, demand): (CommandKind, Demand),
         commands: usize,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
-        match pipeline.enter(kind) {
+        match pipeline.enter_with(kind, demand) {
             Turn::Go(waiter) => self.route(waiter, commands, encode),
             Turn::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                let load = self.writes.held.put(part.len());
-                pipeline.hold(HeldCommand { number, kind, part, load });
-                if !kind.is_write() {
+                pipeline.hold(HeldCommand { number, kind, part, demand });
+                if kind.is_write() {
+                    self.release_writes(pipeline);
+                    self.await_turn(pipeline);
+                } else {
                     self.go_on(pipeline);
-                } else if let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views)
-                {
-                    self.execute(write);
-                    reads.into_iter().for_each(|read| self.place_read(Side::Before, read));
                 }
             }
         }
         self.wake();
+    }
+
+    /// Starts a session's held writes and the reads between them, as far as they are admitted.
+    pub(crate) fn release_writes(&mut self, pipeline: &Pipeline) {
+        while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
+            self.execute(write);
+            reads.into_iter().for_each(|read| self.place_read(Side::Before, read));
+            self.go_on(pipeline);
+        }
     }
 
     /// Classifies a read by how much it looks at. `count` is its number of arguments, or the total
@@ -236,6 +259,9 @@ impl Replica {
             any = true;
             self.execute_held(released);
         }
+        if pipeline.is_next_held_a_write() {
+            self.await_turn(pipeline);
+        }
         any
     }
 
@@ -283,15 +309,7 @@ impl Replica {
         if let Some(why) = &self.availability.closed_to_clients {
             return Some(Error::not_applied(why.clone()));
         }
-        if let Some(doubtful) = self.divergence.refusal() {
-            return Some(doubtful);
-        }
-        if self.writes.is_full(self.settings.max_memory_bytes) || self.reads.is_full() {
-            let reason = "too many commands wait in this node's queue; retry later with fewer \
-                concurrent commands";
-            return Some(Error::Overloaded { reason: reason.into() });
-        }
-        None
+        self.divergence.refusal()
     }
 
     /// Why a command is refused before it is proposed. Every replica can apply a command that

@@ -8,6 +8,7 @@
 //! [`Effect`](effects::Effect). The scripts in `testscripts` drive replicas without a node, and
 //! serve as examples.
 
+mod admission;
 mod apply;
 mod availability;
 mod beginning;

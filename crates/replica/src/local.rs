@@ -19,7 +19,6 @@ use quorate_engine::Background;
 use quorate_env::{Env, Mono};
 use quorate_keyspace::{Counters, Keyspace, Spent};
 
-use crate::apply::lag::{Cause, Lag, PATIENCE_TIMES};
 use crate::apply::machine::{HELD_BYTES_MAX, Machine};
 use crate::availability::Availability;
 use crate::effects::Effects;
@@ -43,8 +42,8 @@ use crate::timestamp::TimestampClock;
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
-/// Commands wait this many times longer during a backlog, which may have many long entries.
-const BACKLOG_PATIENCE_TIMES: u32 = 40;
+/// While a leader has a majority, commands wait this many times as long as they wait for a leader.
+const WAIT_MAX_TIMES: u32 = 10;
 
 /// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
 /// one for the vote itself.
@@ -89,7 +88,6 @@ pub struct Local {
     pub(crate) group: Option<Group>,
     /// The state.
     pub(crate) machine: Machine,
-    pub(crate) lag: Lag,
     /// The work of this turn on machines that have been replaced since.
     pub(crate) spent_before_swap: Spent,
     pub(crate) timestamp: TimestampClock,
@@ -420,15 +418,28 @@ impl Local {
         }
     }
 
-    /// How long a command that may have taken effect waits. It waits longer during a long entry
-    /// or another [lag](crate::apply::lag), which are known to end.
+    /// How long a command that may have taken effect waits. While this node is connected to a
+    /// leader, a slow disk or a backlog only delays the command. A leader without a majority steps
+    /// down, so the short timeout then applies again.
     pub(crate) fn long_patience(&self) -> Duration {
-        let times = match self.lag.cause(self.now()) {
-            Some(Cause::Backlog) => BACKLOG_PATIENCE_TIMES,
-            Some(Cause::LongEntry) => PATIENCE_TIMES,
-            None => 1,
-        };
-        self.settings.patience.saturating_mul(times)
+        let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
+        if self.availability.unserved_ticks < ticks {
+            self.wait_max()
+        } else {
+            self.settings.patience
+        }
+    }
+
+    /// The longest time for which a started command waits: 30 seconds by default.
+    pub(crate) fn wait_max(&self) -> Duration {
+        self.settings.patience.saturating_mul(WAIT_MAX_TIMES)
+    }
+
+    /// Returns whether this node can send commands to a leader, and can apply their entries.
+    pub(crate) fn is_served(&self) -> bool {
+        let is_connected = |leader| self.is_reachable(leader) && self.has_bulk_link(leader);
+        let can_apply = !self.is_empty() && !self.lacks_space();
+        can_apply && (self.is_elected() || self.other_leader().is_some_and(is_connected))
     }
 
     /// Answers `waiter`, and remembers its session when held commands can go on.

@@ -68,8 +68,6 @@ pub struct Neighbours {
     memory: SharedScale,
     /// Logs, snapshots and the files of the engines.
     files: SharedScale,
-    /// Large answers that connections have not taken.
-    pub(crate) untaken: SharedScale,
     /// Blocked commands.
     pub(crate) blocked: SharedScale,
     /// The commands that are to be staged.

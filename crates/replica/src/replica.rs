@@ -26,7 +26,7 @@ use quorate_consensus::{Doubted, GroupId, Index, NodeId, Output, Pace, SharedLog
 use quorate_env::Env;
 use quorate_keyspace::Spent;
 
-use crate::apply::lag::Lag;
+use crate::admission::Admission;
 use crate::apply::machine::Machine;
 use crate::apply::queue::ApplyQueue;
 use crate::availability::Availability;
@@ -61,6 +61,7 @@ use crate::write::staging::Staging;
 /// The Raft group, the state machine and the parts between them.
 pub struct Replica {
     pub(crate) local: Local,
+    pub(crate) admission: Admission,
     pub(crate) writes: Writes,
     pub(crate) reads: Reads,
     pub(crate) apply_queue: ApplyQueue,
@@ -186,7 +187,6 @@ impl Replica {
             log,
             group: None,
             machine,
-            lag: Lag::default(),
             spent_before_swap: Spent::default(),
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
@@ -200,6 +200,7 @@ impl Replica {
             waker: None,
         };
         Self {
+            admission: Admission::default(),
             writes: Writes::default(),
             draft: None,
             reads: Reads::default(),
@@ -255,6 +256,7 @@ impl Replica {
     /// True when no client waits for a write or is blocked.
     pub fn is_idle(&self) -> bool {
         !self.writes.has_any()
+            && self.admission.is_idle()
             && self.draft.is_none()
             && self.writes.proposed.is_empty()
             && !self.writes.any_sent(|_| true)
@@ -280,6 +282,7 @@ impl Replica {
     pub fn end(&mut self, reason: String, stopped: &Error, unknown: &Error) {
         self.give_up_trial();
         let on = &mut self.local;
+        self.admission.refuse_all(stopped);
         self.writes.fail_all(on, stopped, unknown);
         self.tickets.fail_all(on, stopped, unknown);
         self.staging.fail_all(on, stopped, unknown);

@@ -4,33 +4,38 @@
 //! each other, so a pipeline sees the same results as commands that are sent one at a time. A read
 //! that follows an unsent write is *placed* after that write in its batch (see
 //! [`crate::write::placed`]). Otherwise, the read and all later commands are *held* until earlier
-//! writes finish. Likewise, a write is held until earlier reads finish.
+//! writes finish. Likewise, a write is held until earlier reads finish, and
+//! until it is [admitted](crate::admission).
 
 mod executed;
+mod permits;
 mod pops;
 mod read_order;
 mod senders;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
-use quorate_api::limits::UNREAD_BYTES_MAX;
+use quorate_api::buffers::{Account, Charge, Pool};
 use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
+use quorate_consensus::planted::{self, Planted};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::Executed;
 pub(crate) use self::executed::Stopwatch;
+use self::permits::Permits;
 use self::pops::Pops;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
 use self::senders::Senders;
+use crate::admission::demand::Demand;
+use crate::admission::window::Permit;
 use crate::entry::Conditions;
-use crate::scale::{SharedLoad, SharedScale};
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -38,8 +43,7 @@ pub(crate) struct HeldCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    /// Counts its bytes against the node's limit while it is held or placed.
-    pub(crate) load: Load,
+    pub(crate) demand: Demand,
 }
 
 /// Held commands that go on, each with its bytes.
@@ -52,42 +56,17 @@ const TAKEN_ALONG_MAX: usize = 256;
 /// the values that later writes replace. Further wide reads wait for the writes before them.
 const VIEWS_MAX: usize = 256;
 
-/// Counts the wide reads of a node that are placed.
+/// Counts the wide reads of a node that are placed. Each such read holds one reference.
 #[derive(Debug, Default)]
-pub(crate) struct Views(Scale);
+pub(crate) struct Views(Rc<()>);
 
 impl Views {
+    fn count(&self) -> usize {
+        Rc::strong_count(&self.0) - 1
+    }
+
     fn has_space_for(&self, count: usize) -> bool {
-        self.0.bytes() + count <= VIEWS_MAX
-    }
-}
-
-/// Bytes that the sessions of a node hold.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Scale(Rc<Cell<usize>>);
-
-impl Scale {
-    pub(crate) fn bytes(&self) -> usize {
-        self.0.get()
-    }
-
-    /// Adds `bytes` until the load is dropped. A connection may end at any time.
-    pub(crate) fn put(&self, bytes: usize) -> Load {
-        self.0.set(self.0.get() + bytes);
-        Load { scale: self.clone(), bytes }
-    }
-}
-
-/// Bytes that are counted on a [`Scale`].
-#[derive(Debug)]
-pub(crate) struct Load {
-    scale: Scale,
-    bytes: usize,
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        self.scale.0.set(self.scale.0.get() - self.bytes);
+        self.count() + count <= VIEWS_MAX
     }
 }
 
@@ -126,17 +105,7 @@ impl CommandKind {
 }
 
 /// An answer, and its counted bytes.
-pub(crate) type Weighed = (Answer, Option<SharedLoad>);
-
-/// Why there is no space on `scale` for an answer of this size. An answer that is too large by
-/// itself is left for the protocol to refuse, because a retry would not help.
-fn refusal_on(scale: &SharedScale, bytes: usize) -> Option<Error> {
-    let reason =
-        "this node has reached its memory limit for replies that clients have not read yet";
-    let held = scale.bytes();
-    (held > 0 && held + bytes as u64 > UNREAD_BYTES_MAX as u64)
-        .then(|| Error::Overloaded { reason: reason.into() })
-}
+pub(crate) type Weighed = (Answer, Option<Box<Charge>>);
 
 /// Smaller answers are not worth weighing.
 const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -158,7 +127,10 @@ struct State {
     /// Answers from number `base` on; `None` if it is not there yet.
     answers: VecDeque<Option<Weighed>>,
     /// Counts answers until the connection takes them, if set.
-    scale: Option<SharedScale>,
+    pool: Option<Pool>,
+    /// The session's account in `pool`, opened for the first large answer.
+    account: OnceCell<Account>,
+    permits: Permits,
     owned: Owned,
     /// True while there may be unfinished writes that make values anew.
     remakes: bool,
@@ -170,7 +142,7 @@ struct State {
     /// Unfinished reads that were placed between them.
     placed: usize,
     /// The wide ones among them, as [`Views`] counts them.
-    views: Vec<Load>,
+    views: Vec<Rc<()>>,
     /// Unfinished reads that are not placed between writes.
     reads: usize,
     /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
@@ -211,10 +183,10 @@ pub(crate) enum Turn {
 }
 
 impl Pipeline {
-    /// Creates a pipeline that counts its `owned` answers on `scale`, so that a client which reads
+    /// Creates a pipeline that counts its `owned` answers in `pool`, so that a client which reads
     /// slowly can't fill the memory.
-    pub(crate) fn weighing(scale: SharedScale, owned: Owned) -> Self {
-        Self(Rc::new(RefCell::new(State { scale: Some(scale), owned, ..State::default() })))
+    pub(crate) fn weighing(pool: Pool, owned: Owned) -> Self {
+        Self(Rc::new(RefCell::new(State { pool: Some(pool), owned, ..State::default() })))
     }
 
     /// Notes that the next write makes a value anew from the old one and a few bytes.
@@ -233,16 +205,21 @@ impl Pipeline {
         state.writes + state.placed > 0 || !state.held.is_empty()
     }
 
-    /// Numbers a new command.
+    /// Numbers a new command that needs no admission.
     pub(crate) fn enter(&self, kind: CommandKind) -> Turn {
+        self.enter_with(kind, Demand::default())
+    }
+
+    /// Numbers a new command.
+    #[inline]
+    pub(crate) fn enter_with(&self, kind: CommandKind, demand: Demand) -> Turn {
         let mut state = self.0.borrow_mut();
         let number = state.base + state.answers.len() as u64;
         state.answers.push_back(None);
-        if !state.held.is_empty() || !state.begin(kind, number) {
-            return Turn::Hold(number);
+        match state.held.is_empty().then(|| state.begin(kind, demand, number)).flatten() {
+            Some(permit) => Turn::Go(Waiter::new(self, number, kind, Some(permit))),
+            None => Turn::Hold(number),
         }
-        drop(state);
-        Turn::Go(Waiter::new(self, number, kind, None))
     }
 
     /// Numbers and answers a command that will not be executed; it keeps its place among the
@@ -257,7 +234,12 @@ impl Pipeline {
     }
 
     pub(crate) fn hold(&self, held: HeldCommand) {
-        self.0.borrow_mut().held.push_back(held);
+        let state = &mut *self.0.borrow_mut();
+        let may_overtake = planted::is(Planted::ReadOvertakesWaitingWrite) && !held.kind.is_write();
+        if may_overtake && state.permits.is_queued() {
+            return state.held.push_front(held);
+        }
+        state.held.push_back(held);
     }
 
     /// The next held command whose turn has come. `takes_reads`: reads may be placed after the last
@@ -265,42 +247,33 @@ impl Pipeline {
     pub(crate) fn release(&self, takes_reads: bool, views: &Views) -> Option<Released> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
-        let (kind, number) = (next.kind, next.number);
+        let HeldCommand { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
-        let is_placed = fits && takes_reads && state.writes > 0 && !state.is_staging;
-        if is_placed {
+        let permit = if fits && takes_reads && state.writes > 0 && !state.is_staging {
             state.place(kind, views);
-        } else if !state.begin(kind, number) {
-            return None;
-        }
-        let HeldCommand { part, load, .. } = state.held.pop_front()?;
-        drop(state);
-        Some((Waiter::new(self, number, kind, is_placed.then_some(load)), part))
+            None
+        } else {
+            Some(state.begin(kind, demand, number)?)
+        };
+        let HeldCommand { part, .. } = state.held.pop_front()?;
+        Some((Waiter::new(self, number, kind, permit), part))
     }
 
-    /// Releases a write that was just held, with the reads before it, if none of these reads waits
-    /// for a write that was already sent.
+    /// Releases the first held write together with the reads before it, which are then placed in
+    /// front of that write.
     pub(crate) fn release_with_reads(&self, views: &Views) -> Option<(Vec<Released>, Released)> {
         let mut state = self.0.borrow_mut();
-        let count = state.held.len().checked_sub(1).filter(|count| *count <= TAKEN_ALONG_MAX)?;
-        let fits = state.reads == 0
-            && state.held.iter().take(count).all(|held| held.kind.is_placeable())
-            && views.has_space_for(state.held.iter().filter(|held| held.kind.is_wide()).count())
-            && !state.is_staging
-            && state.held.back()?.kind == CommandKind::Write;
-        if !fits {
-            return None;
+        let count = state.next_write(views)?;
+        let HeldCommand { kind, number, demand, .. } = *state.held.get(count)?;
+        let permit = state.begin(kind, demand, number)?;
+        let mut reads = Vec::with_capacity(count);
+        for _ in 0..count {
+            let read = state.held.pop_front()?;
+            state.place(read.kind, views);
+            reads.push((Waiter::new(self, read.number, read.kind, None), read.part));
         }
-        let write = state.held.pop_back()?;
-        state.begin(write.kind, write.number);
-        let held = std::mem::take(&mut state.held);
-        held.iter().for_each(|held| state.place(held.kind, views));
-        drop(state);
-        let place = |held: HeldCommand| {
-            (Waiter::new(self, held.number, held.kind, Some(held.load)), held.part)
-        };
-        let write = (Waiter::new(self, write.number, write.kind, None), write.part);
-        Some((held.into_iter().map(place).collect(), write))
+        let HeldCommand { part, .. } = state.held.pop_front()?;
+        Some((reads, (Waiter::new(self, number, kind, Some(permit)), part)))
     }
 
     /// The highest index that the session has seen.
@@ -407,7 +380,7 @@ impl Pipeline {
     }
 
     /// Answers everything that is held.
-    fn forget_held(&self, error: &Error) {
+    pub(crate) fn forget_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
         for held in std::mem::take(&mut state.held) {
             let at = usize::try_from(held.number - state.base).unwrap_or(usize::MAX);
@@ -427,6 +400,7 @@ impl Pipeline {
         state.seen = state.seen.max(index);
         if kind.is_write() {
             state.writes -= 1;
+            state.release_permit(waiter, &answer);
             state.is_staging = false;
             if matches!(answer, Ok(_) | Err(Error::Unknown { .. })) {
                 state.last_effect = state.last_effect.max(number + 1);
@@ -460,37 +434,47 @@ impl State {
     /// refused, because the write has happened.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
         let Ok(reply) = &answer else { return (answer, None) };
-        let Some(scale) = self.scale_of(reply) else { return (answer, None) };
+        let Some(pool) = self.pool_of(reply) else { return (answer, None) };
         let bytes = waiter.weight_of(reply);
         if bytes < WEIGHED_BYTES_MIN {
             return (answer, None);
         }
+        let account = self.account_in(pool);
         if !waiter.kind.is_write()
-            && let Some(refusal) = refusal_on(scale, bytes)
+            && let Err(refusal) = pool.check_reply(account.bytes(), bytes)
         {
             return (Err(refusal), None);
         }
-        let load = scale.put(bytes as u64);
-        (answer, Some(load))
+        (answer, Some(Box::new(account.charge(bytes))))
     }
 
-    /// The scale for an answer that owns its memory.
-    fn scale_of(&self, reply: &Reply) -> Option<&SharedScale> {
+    fn account_in(&self, pool: &Pool) -> &Account {
+        let user = self.permits.user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
+        let account = self.account.get_or_init(|| pool.internal_account(user.clone()));
+        account.set_user(&user);
+        account
+    }
+
+    /// The pool for an answer that owns its memory.
+    fn pool_of(&self, reply: &Reply) -> Option<&Pool> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
         let is_owned = is_list || self.owned == Owned::All || self.remakes;
-        self.scale.as_ref().filter(|_| is_owned)
+        self.pool.as_ref().filter(|_| is_owned)
     }
 
-    /// Counts a command as begun, unless it has to wait for those of the other kind.
-    fn begin(&mut self, kind: CommandKind, number: u64) -> bool {
+    /// Counts a command as begun, unless it has to wait for commands of the other kind or for
+    /// admission.
+    #[inline]
+    fn begin(&mut self, kind: CommandKind, demand: Demand, number: u64) -> Option<Permit> {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_staging,
             CommandKind::Staged => !self.is_idle(),
             CommandKind::Read(..) => self.writes + self.placed > 0,
         };
         if blocked {
-            return false;
+            return None;
         }
+        let permit = self.acquire(kind, demand)?;
         if kind.is_write() {
             self.writes += 1;
             self.is_staging = kind == CommandKind::Staged;
@@ -498,13 +482,13 @@ impl State {
         } else {
             self.reads += 1;
         }
-        true
+        Some(permit)
     }
 
     /// Counts a read as placed.
     fn place(&mut self, kind: CommandKind, views: &Views) {
         self.placed += 1;
-        self.views.extend(kind.is_wide().then(|| views.0.put(1)));
+        self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
     }
 
     fn unplace(&mut self, kind: CommandKind) {
@@ -530,8 +514,8 @@ pub(crate) struct Waiter {
     pipeline: Pipeline,
     number: u64,
     kind: CommandKind,
-    /// The counted bytes of a placed read, until it is answered.
-    load: Option<Load>,
+    permit: Permit,
+    is_placed: bool,
     /// The size of its answer, if it is known already.
     weight: Option<usize>,
     is_held_back: bool,
@@ -539,13 +523,14 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// For a command that has begun.
-    fn new(pipeline: &Pipeline, number: u64, kind: CommandKind, load: Option<Load>) -> Self {
+    /// For a command that has begun with `permit`, or for a placed read, which has none.
+    fn new(pipeline: &Pipeline, number: u64, kind: CommandKind, permit: Option<Permit>) -> Self {
         Self {
             pipeline: pipeline.clone(),
             number,
             kind,
-            load,
+            permit: permit.unwrap_or_default(),
+            is_placed: permit.is_none(),
             weight: None,
             is_held_back: false,
             answered: false,
@@ -577,7 +562,7 @@ impl Waiter {
 
     /// True for a read that is between writes.
     pub(crate) fn is_placed(&self) -> bool {
-        self.load.is_some()
+        self.is_placed
     }
 
     /// This read waits until its index is applied, and so do the later reads of its session.
@@ -612,12 +597,18 @@ impl Waiter {
         self.pipeline.0.borrow().is_abandoned
     }
 
-    /// True while its client has a large answer to take before this one.
+    /// True while its client has a large answer to take before this one, or while the node has no
+    /// memory for another large answer.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.pipeline.0.borrow();
         let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
         let is_large = |answer: &Option<Weighed>| matches!(answer, Some((_, Some(_))));
-        !state.is_abandoned && state.answers.iter().take(before).any(is_large)
+        // The session's later answers can only be freed after this one.
+        let lacks_memory = || {
+            state.account.get().is_none_or(|account| account.bytes() == 0)
+                && state.pool.as_ref().is_some_and(Pool::is_exhausted)
+        };
+        !state.is_abandoned && (state.answers.iter().take(before).any(is_large) || lacks_memory())
     }
 
     /// The error to send instead of `reply`, if the session has ended or there is no space for it.
@@ -626,7 +617,8 @@ impl Waiter {
         if state.is_abandoned {
             return Some(Error::not_applied("the client's session has ended"));
         }
-        refusal_on(state.scale_of(reply)?, self.weight_of(reply))
+        let held = state.account.get().map_or(0, Account::bytes);
+        state.pool_of(reply)?.check_reply(held, self.weight_of(reply)).err()
     }
 
     /// The highest index at which an answer to its session was true.
@@ -674,15 +666,14 @@ impl Waiter {
     pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<Pipeline, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();
-        if state.is_overtaken(self.number) {
+        if !self.is_placed || state.is_overtaken(self.number) {
             return Err(self);
         }
-        let Some(load) = self.load.take() else { return Err(self) };
         self.answered = true;
         state.unplace(self.kind);
         let at = state.held.partition_point(|held| held.number < self.number);
         let (number, kind) = (self.number, self.kind);
-        state.held.insert(at, HeldCommand { number, kind, part, load });
+        state.held.insert(at, HeldCommand { number, kind, part, demand: Demand::default() });
         drop(state);
         Ok(pipeline)
     }

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::buffers::Pool;
+use quorate_api::load::Ledger;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::{Pace, Share};
@@ -40,6 +42,10 @@ pub struct Settings {
     pub busy_reply_threshold: Duration,
     /// The longest transaction on versioned keys that this node accepts from its clients.
     pub txn_limits: TxnLimits,
+    /// The node's memory for requests and replies.
+    pub buffers: Pool,
+    /// The node's write load by user.
+    pub ledger: Ledger,
 }
 
 impl Settings {

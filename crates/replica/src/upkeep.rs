@@ -9,16 +9,16 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
 use quorate_env::Mono;
 
-use crate::apply::lag::Progress;
 use crate::effects::{Effect, Stop};
 use crate::frames::Frame;
 use crate::read::reads::Asker;
 use crate::replica::Replica;
+use crate::write::timeouts::unsent_error;
 
 impl Replica {
     /// On each tick: retries and deadlines of commands.
     pub fn tick_commands(&mut self) -> Result<(), Stop> {
-        let Self { local: on, writes, apply_queue: queue, .. } = self;
+        let Self { local: on, writes, .. } = self;
         if let Some(group) = &mut on.group {
             group.tick();
             let is_linked = |node| node == on.node || on.links.is_up(node, LinkKind::Control);
@@ -26,15 +26,16 @@ impl Replica {
             let is_another = |node| node != on.node && is_linked(node);
             self.is_needed_for_quorum = !group.configuration().has_quorum(is_another);
         }
-        // After a start, most entries that wait are still in the log.
-        let replayed = on.group().map(|it| it.committed_at_start()).filter(|it| on.applied() < *it);
-        let waiting = queue.unapplied().next_back().map(|entry| entry.index).max(replayed);
-        let progress = Progress { applied: on.applied(), waiting, is_busy: queue.is_busy() };
-        on.lag.observe(on.env.clock.now(), progress, on.settings.patience);
+        let unserved_ticks = on.availability.unserved_ticks.saturating_add(1);
+        on.availability.unserved_ticks = if on.is_served() { 0 } else { unserved_ticks };
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
-        writes.expire(on, self.scripts.is_trying());
+        // Otherwise the waiting writes would time out one window at a time.
+        if writes.expire(on, self.scripts.is_trying()) && !self.admission.is_idle() {
+            self.admission.refuse_all(&unsent_error(on));
+        }
+        self.admission.on_tick(on);
         self.reads.on_tick(on);
         self.tickets.pass_over_silent(on);
         self.tickets.expire_probes(on);

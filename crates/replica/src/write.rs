@@ -11,5 +11,5 @@ pub(crate) mod origins;
 mod own;
 pub(crate) mod placed;
 pub(crate) mod staging;
-mod timeouts;
+pub(crate) mod timeouts;
 pub(crate) mod writes;

@@ -179,6 +179,7 @@ impl Session {
         self.access = Access { who, seen: version, free_at, is_early, alarm, has_waited };
         self.node.act_under(self.access.acl_version());
         *self.profile.user.write() = self.access.name();
+        self.replies.buffers.account().set_user(&self.access.name());
         let (actor, audit) = (self.profile.actor(), self.server.audit.clone());
         self.node.act_as(quorate_api::audit::Sender { actor, audit });
     }

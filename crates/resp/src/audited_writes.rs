@@ -133,6 +133,10 @@ impl Session for AuditedSession {
         self.node.set_recipient(recipient);
     }
 
+    fn withdraw(&mut self) {
+        self.node.withdraw();
+    }
+
     fn cut_short(&mut self) {
         self.node.cut_short();
     }

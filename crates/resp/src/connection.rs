@@ -2,9 +2,11 @@
 //!
 //! Each poll executes the received commands, collects the node's responses, and ends with one
 //! socket write. The work per poll is bounded. Some clients send a whole pipeline before reading
-//! any reply. Their commands are executed while there is memory for the replies, and are refused
+//! any reply. Their commands are executed while there is memory for the replies, and are buffered
 //! after that.
 
+mod departure;
+mod memory;
 pub(crate) mod moving;
 
 use std::io;
@@ -22,7 +24,8 @@ use quorate_env::Stream;
 use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
-use crate::decode::{Decoded, Decoder, Refusal};
+use self::departure::Departure;
+use crate::decode::{Decoded, Decoder};
 use crate::input::Input;
 use crate::registry::Profile;
 use crate::server::Server;
@@ -32,14 +35,10 @@ use crate::{audited_writes, error};
 
 /// The most commands in one turn, so that other connections get theirs.
 const TURN_COMMANDS_MAX: usize = 1024;
-/// Bytes read in one turn.
+/// Bytes read in one turn, and bytes of replies added to the output in one turn.
 const TURN_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes read ahead while no command may be executed, so that a closed connection is noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
-/// The same behind a command that waits for an element. The end of a connection arrives after all
-/// that was sent, and an element must not be popped for a client that has gone. With more behind
-/// it, the wait ends as if its time were over.
-const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Spans kept between commands; a command with more arguments gives its memory back.
 const SPANS_KEPT_MAX: usize = 1024;
 /// After a fatal error, the client has this long to stop writing. Closing earlier would reset the
@@ -60,6 +59,7 @@ pub(crate) struct Connection {
     is_starved: bool,
     /// The client sends no more.
     is_at_end: bool,
+    departure: Option<Box<Departure>>,
     /// Fires when it is time to check again whether the client reads.
     alarm: Option<Sleep>,
     /// Our half is closed. This limits the wait for the client's half.
@@ -109,6 +109,7 @@ impl Connection {
             needed: 0,
             is_starved: false,
             is_at_end: false,
+            departure: None,
             alarm: None,
             linger: None,
             thrown_away: 0,
@@ -150,18 +151,7 @@ impl Connection {
         if self.session.profile.is_killed() {
             return Poll::Ready(Ok(()));
         }
-        let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
-        loop {
-            let mut progress = self.work(cx, &mut budget)?;
-            let was_waiting = self.session.waits_for_element();
-            progress |= self.session.poll_answers(cx);
-            progress |= self.session.poll_blocked(cx);
-            progress |= !was_waiting && self.session.waits_for_element();
-            progress |= self.session.unconfirmed.is_some() && self.session.poll_confirmation(cx);
-            if !progress || budget.is_spent() {
-                break;
-            }
-        }
+        let mut budget = self.exchange(cx)?;
         if self.session.replies.has_last_words {
             self.throw_away(cx, &mut budget)?;
         }
@@ -194,6 +184,8 @@ impl Connection {
             return self.poll_close(cx, &budget);
         }
         if self.poll_alarm(cx).is_ready()
+            || self.poll_eviction(cx, &budget, before).is_ready()
+            || self.poll_departure(cx).is_ready()
             || self.session.poll_idle(cx).is_ready()
             || self.session.poll_stranger(cx).is_ready()
         {
@@ -201,12 +193,32 @@ impl Connection {
         }
         if budget.is_spent()
             || has_said_much
+            || self.session.has_more_answers
             || (sent && may_have_more)
             || (was_paused && !self.is_paused_by_output())
         {
             self.server.env.tasks.wake_later(cx.waker());
         }
         Poll::Pending
+    }
+
+    /// Executes commands and collects their answers. Returns what is left of the turn's budget.
+    #[inline]
+    fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<Budget> {
+        let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
+        let unsent_max = self.session.replies.unsent_bytes() + TURN_BYTES_MAX;
+        self.session.replies.buffers.begin_turn();
+        loop {
+            let mut progress = self.work(cx, &mut budget)?;
+            let was_waiting = self.session.waits_for_element();
+            progress |= self.session.poll_answers(cx, unsent_max);
+            progress |= self.session.poll_blocked(cx);
+            progress |= !was_waiting && self.session.waits_for_element();
+            progress |= self.session.unconfirmed.is_some() && self.session.poll_confirmation(cx);
+            if !progress || budget.is_spent() || self.session.has_more_answers {
+                return Ok(budget);
+            }
+        }
     }
 
     /// Returns whether the connection must write before it can process more of its input.
@@ -240,29 +252,15 @@ impl Connection {
         let mut progress = false;
         loop {
             progress |= self.execute(budget);
-            if budget.is_spent() || !self.wants_to_read() {
+            if budget.is_spent() || !self.wants_to_read() || !self.prepare_read(cx) {
                 return Ok(progress);
-            }
-            if self.session.waits_for_element() {
-                // Nothing tells that an HTTP client has gone, so none may wait.
-                if self.session.profile.is_http.get()
-                    || !self.input.reserve_ahead(WAITING_BYTES_MAX)
-                {
-                    self.session.node.cut_short();
-                    return Ok(progress);
-                }
-            } else if self.input.reserve(self.needed).is_err() {
-                if self.session.is_ready() && self.decoder.refuse(Refusal::NoMemory) {
-                    continue;
-                }
-                self.session.end_with(&error::refusal(Refusal::NoMemory));
-                return Ok(true);
             }
             match self.input.poll_read(cx, &mut self.stream) {
                 Poll::Pending => return Ok(progress),
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Ready(Ok(0)) => {
                     self.is_at_end = true;
+                    self.on_end_of_input(budget);
                     return Ok(true);
                 }
                 Poll::Ready(Ok(count)) => {
@@ -274,6 +272,7 @@ impl Connection {
                     }
                     stats::add(&self.server.counters.bytes_in, count as u64);
                     budget.bytes = budget.bytes.saturating_sub(count);
+                    self.is_starved = false;
                     progress = true;
                 }
             }
@@ -288,7 +287,9 @@ impl Connection {
         if self.session.is_ready() || self.session.waits_for_element() {
             return true;
         }
-        !self.session.replies.is_full() && self.input.unread().len() < READ_AHEAD_BYTES
+        let replies = &self.session.replies;
+        replies.must_read_ahead()
+            || (!replies.is_full() && self.input.unread().len() < READ_AHEAD_BYTES)
     }
 
     /// Executes complete commands; true when there was one.
@@ -309,7 +310,7 @@ impl Connection {
                 }
                 Ok(Decoded::Refused { length, why }) => {
                     budget.commands -= 1;
-                    self.session.refuse_whole(&error::refusal(why));
+                    self.session.refuse_whole(&Ok(error::refusal(why)));
                     self.input.consume(length);
                     continue;
                 }
@@ -346,6 +347,10 @@ impl Connection {
         } else {
             return;
         }
+        if self.session.replies.must_read_ahead() {
+            // The timer may be far in the future.
+            self.alarm = None;
+        }
         self.session.replies.set_deaf(false);
     }
 
@@ -354,12 +359,17 @@ impl Connection {
     /// the file for which the node holds a frozen state.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ends = self.session.replies.has_last_words || self.session.is_sending_file();
-        let waits = ends || self.session.replies.is_output_full();
-        let Some(since) = self.session.profile.stalled.get().filter(|_| waits) else {
+        let is_reading_ahead = self.session.replies.must_read_ahead();
+        let waits = || match is_reading_ahead {
+            true => self.is_read_ahead_full(),
+            false => self.session.replies.is_output_full(),
+        };
+        let Some(since) = self.session.profile.stalled.get().filter(|_| ends || waits()) else {
             self.alarm = None;
             return Poll::Pending;
         };
-        let limit_ms = if ends { UNREAD_STALL_MS_MAX } else { UNREAD_PAUSE_MS_MAX };
+        let limit_ms =
+            if ends || is_reading_ahead { UNREAD_STALL_MS_MAX } else { UNREAD_PAUSE_MS_MAX };
         let clock = &self.server.env.clock;
         let until = since + Duration::from_millis(limit_ms);
         if clock.now() < until {
@@ -373,6 +383,9 @@ impl Connection {
             if ends {
                 return Poll::Ready(());
             }
+            if is_reading_ahead {
+                self.reject_further_input();
+            }
             self.session.replies.set_deaf(true);
         }
         cx.waker().wake_by_ref();
@@ -383,8 +396,9 @@ impl Connection {
     fn finish_turn(&mut self, budget: &Budget) {
         let has_read = budget.bytes < TURN_BYTES_MAX;
         self.session.end_turn(TURN_COMMANDS_MAX - budget.commands, has_read);
-        let profile = &self.session.profile;
         self.input.rest();
+        self.release_memory();
+        let profile = &self.session.profile;
         if self.spans.capacity() > SPANS_KEPT_MAX && self.input.unread().is_empty() {
             self.spans = Vec::new();
         }
@@ -433,9 +447,7 @@ impl Connection {
     fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<()> {
         while !self.is_at_end && budget.bytes > 0 && self.thrown_away < REFUSED_BYTES_MAX {
             self.input.consume(usize::MAX);
-            if self.input.reserve(0).is_err() {
-                break;
-            }
+            self.input.reserve(0);
             match self.input.poll_read(cx, &mut self.stream) {
                 Poll::Pending => break,
                 Poll::Ready(Err(error)) => return Err(error),

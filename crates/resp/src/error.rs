@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use quorate_api::command::missing;
 use quorate_api::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_api::{Answer, Error, ErrorCode, Reply, ReplyError};
+use quorate_api::{Error, ErrorCode, Reply, ReplyError};
 
 use crate::decode::{ProtocolError, Refusal};
 
@@ -90,8 +90,8 @@ pub(crate) fn protocol(error: ProtocolError) -> Reply {
 }
 
 /// The error for a command that the decoder has refused.
-pub(crate) fn refusal(why: Refusal) -> Answer {
-    Ok(Reply::err(match why {
+pub(crate) fn refusal(why: Refusal) -> Reply {
+    Reply::err(match why {
         Refusal::Argument { bytes } => format!(
             "nothing was changed: an argument has {bytes} bytes, but the limit is \
              {VALUE_BYTES_MAX}; split the value over several keys"
@@ -100,11 +100,7 @@ pub(crate) fn refusal(why: Refusal) -> Answer {
             "nothing was changed: a command can have at most {COMMAND_BYTES_MAX} bytes; split it \
              into several commands"
         ),
-        Refusal::NoMemory => {
-            let reason = "too many bytes of unfinished commands".into();
-            return Err(Error::Overloaded { reason });
-        }
-    }))
+    })
 }
 
 /// The text of the error for an unknown command. It repeats the client's bytes unchanged.

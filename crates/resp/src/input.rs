@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use quorate_env::Stream;
 use tokio::io::AsyncReadExt;
 
-use crate::server::{Account, BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
+use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 
 /// A read into less space than this is not worth a system call.
 const FREE_BYTES_MIN: usize = 4 * 1024;
@@ -18,7 +18,6 @@ const FREE_BYTES_MIN: usize = 4 * 1024;
 /// Bytes received and not yet consumed.
 pub(crate) struct Input {
     server: Rc<Server>,
-    account: Account,
     bytes: Vec<u8>,
     /// Where the unread bytes begin.
     start: usize,
@@ -26,28 +25,22 @@ pub(crate) struct Input {
 
 /// The [`Input`] of a connection that is moving to another thread.
 pub(crate) struct DetachedInput {
-    account: Account,
     bytes: Vec<u8>,
     start: usize,
 }
 
-/// All connections together hold too many bytes of unfinished commands.
-#[derive(Debug)]
-pub(crate) struct Overloaded;
-
 impl Input {
     pub(crate) fn new(server: Rc<Server>) -> Self {
-        let account = Account::new(&server);
-        Self { server, account, bytes: Vec::new(), start: 0 }
+        Self { server, bytes: Vec::new(), start: 0 }
     }
 
     pub(crate) fn detach(self) -> DetachedInput {
-        DetachedInput { account: self.account, bytes: self.bytes, start: self.start }
+        DetachedInput { bytes: self.bytes, start: self.start }
     }
 
     pub(crate) fn attach(server: Rc<Server>, detached: DetachedInput) -> Self {
-        let DetachedInput { account, bytes, start } = detached;
-        Self { server, account, bytes, start }
+        let DetachedInput { bytes, start } = detached;
+        Self { server, bytes, start }
     }
 
     /// What has not been consumed.
@@ -65,11 +58,25 @@ impl Input {
         self.start = self.start.saturating_add(length).min(self.bytes.len());
     }
 
-    /// Grows the buffer towards a command of `needed` bytes.
-    ///
-    /// The buffer at most doubles, so a client can't reserve much more memory than it has really
-    /// sent.
-    pub(crate) fn reserve(&mut self, needed: usize) -> Result<(), Overloaded> {
+    /// Returns the memory that the buffer uses once it has grown for a command of `needed` bytes.
+    #[inline]
+    pub(crate) fn size_for(&self, needed: usize) -> usize {
+        let unread = self.bytes.len() - self.start;
+        let capacity = if unread == 0 { 0 } else { self.bytes.capacity() };
+        capacity.max(needed.max(unread) + FREE_BYTES_MIN)
+    }
+
+    /// Returns the size to reserve in order to read input that cannot be executed yet, or `None` if
+    /// `bytes_max` are already buffered.
+    pub(crate) fn size_ahead(&self, bytes_max: usize) -> Option<usize> {
+        let unread = self.unread().len();
+        let is_full = self.free_bytes() < FREE_BYTES_MIN;
+        (unread < bytes_max).then_some(if is_full { bytes_max.min(2 * unread) } else { 0 })
+    }
+
+    /// Grows the buffer towards a command of `needed` bytes. The buffer at most doubles, so a
+    /// client can't make the node allocate much more memory than it has really sent.
+    pub(crate) fn reserve(&mut self, needed: usize) {
         let unread = self.bytes.len() - self.start;
         if unread == 0 {
             self.bytes.clear();
@@ -86,28 +93,16 @@ impl Input {
         if self.free_bytes() < wanted {
             self.bytes.reserve_exact(wanted.min(unread.max(BUFFER_BYTES)));
         }
-        self.hold()
     }
 
-    /// Reserves memory for bytes that can't be consumed yet; false if there are `bytes_max`
-    /// already, or the server has no memory for more.
-    pub(crate) fn reserve_ahead(&mut self, bytes_max: usize) -> bool {
-        let unread = self.unread().len();
-        let needed = if self.free_bytes() < FREE_BYTES_MIN { bytes_max } else { 0 };
-        if unread < bytes_max && self.reserve(needed).is_ok() {
-            return true;
+    /// Frees most of a buffer that is much larger than its content and the next command.
+    pub(crate) fn shrink(&mut self, needed: usize) {
+        let wanted = needed.max(self.unread().len());
+        if self.bytes.capacity() > BUFFER_KEPT_BYTES_MAX.max(4 * wanted) {
+            drop(self.bytes.drain(..self.start));
+            self.start = 0;
+            self.bytes.shrink_to(BUFFER_BYTES);
         }
-        // The commands that are there must not be refused for memory that they don't need.
-        self.bytes.shrink_to_fit();
-        let _less = self.hold();
-        false
-    }
-
-    /// Counts a large buffer against the server's limit. Small ones are not counted.
-    fn hold(&mut self) -> Result<(), Overloaded> {
-        let capacity = self.bytes.capacity();
-        let held = if capacity > BUFFER_KEPT_BYTES_MAX { capacity } else { 0 };
-        if self.account.hold(held) { Ok(()) } else { Err(Overloaded) }
     }
 
     /// Reads what the socket has, up to the space there is. `Ready(Ok(0))`: the client has closed.
@@ -124,8 +119,6 @@ impl Input {
         if self.start == self.bytes.len() && self.bytes.capacity() > 0 {
             self.start = 0;
             self.server.give_buffer(std::mem::take(&mut self.bytes));
-            // Holding nothing is always allowed.
-            let _nothing = self.hold();
         }
     }
 }

@@ -14,9 +14,10 @@ use quorate_api::audit::OpenRecord;
 use quorate_api::channels::Telling;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Answer, Message, OwnedArgs, OwnedCall, Reply};
+use quorate_api::{Answer, Error, Message, OwnedArgs, OwnedCall, Reply};
 use quorate_env::Stream;
 
+use crate::buffers::Buffers;
 use crate::calls::Counted;
 use crate::commands::acl::set_user::SetUser;
 use crate::encode::{self, Protocol};
@@ -26,7 +27,6 @@ use crate::server::Server;
 use crate::subscriptions::Subscriptions;
 use crate::transaction::Splice;
 use crate::translated::Finish;
-use crate::unread::Share;
 
 /// The most answers with lists that a connection may wait for.
 const LISTS_AWAITED_MAX: usize = 128;
@@ -136,14 +136,13 @@ pub(crate) struct Replies {
     is_deaf: bool,
     /// An error ends the connection: the client does not know, and may go on writing.
     pub(crate) has_last_words: bool,
-    /// Counts slots and output against the server's limit.
-    share: Share,
+    pub(crate) buffers: Buffers,
 }
 
 impl Replies {
     pub(crate) fn new(server: Rc<Server>) -> Self {
         Self {
-            share: Share::new(Rc::clone(&server)),
+            buffers: Buffers::new(&server.shared.pool),
             output: Output::new(Rc::clone(&server)),
             is_deaf: false,
             has_last_words: false,
@@ -158,13 +157,14 @@ impl Replies {
     }
 
     /// Returns the unsent output, for a move to another thread.
-    pub(crate) fn detach(self) -> DetachedOutput {
+    pub(crate) fn detach(self) -> (DetachedOutput, Buffers) {
         assert!(self.all_answered(), "a connection moves only between requests");
-        self.output.detach()
+        (self.output.detach(), self.buffers)
     }
 
     /// Takes over the unsent output from the connection's previous thread.
-    pub(crate) fn attach(&mut self, output: DetachedOutput) {
+    pub(crate) fn attach(&mut self, (output, buffers): (DetachedOutput, Buffers)) {
+        self.buffers = buffers;
         self.output = Output::attach(Rc::clone(&self.server), output);
         self.weigh();
     }
@@ -187,10 +187,9 @@ impl Replies {
     /// True for more unread bytes than a connection may have before its client reads some of them.
     #[inline]
     fn is_much(&self, bytes: usize) -> bool {
-        let unread = &self.server.shared.unread;
+        let reads_slowly = bytes >= OUTPUT_BYTES_PAUSE && !self.is_deaf;
         bytes >= UNREAD_BYTES_FREE
-            && !self.is_deaf
-            && (unread.is_crowded() || (bytes >= OUTPUT_BYTES_PAUSE && unread.is_busy()))
+            && (self.buffers.is_above_share() || (reads_slowly && self.buffers.is_pool_busy()))
     }
 
     /// True while no more commands may be executed.
@@ -206,13 +205,25 @@ impl Replies {
         self.is_deaf = is_deaf;
     }
 
-    /// True when commands are refused: there is no memory for replies, and the client will not read
-    /// before it has written everything.
+    /// True when further commands must be buffered without being executed: there is no memory for
+    /// their replies, and the client will not read before it has written everything.
     #[inline]
-    pub(crate) fn is_refusing(&self) -> bool {
-        self.is_deaf
-            && self.server.shared.unread.is_crowded()
-            && self.unsent_bytes() >= UNREAD_BYTES_FREE
+    pub(crate) fn must_read_ahead(&self) -> bool {
+        self.is_deaf && self.is_output_full()
+    }
+
+    /// Checks that there is memory for a reply of `bytes` to a command that changes nothing.
+    #[inline]
+    pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Error> {
+        if bytes <= UNREAD_BYTES_FREE {
+            return Ok(());
+        }
+        self.server.shared.pool.check_reply(self.unsent_bytes(), bytes)
+    }
+
+    /// True if the next answer is that of a read which may take long.
+    pub(crate) fn awaits_long_read(&self) -> bool {
+        matches!(self.slots.front(), Some(Slot::Sent(_, Due::List, _)))
     }
 
     /// The node owes one more answer, to be sent as it comes.
@@ -427,14 +438,14 @@ impl Replies {
         self.output.reserve(bytes);
     }
 
-    /// Updates this connection's part of the server's unread bytes.
+    /// Charges the unsent replies to the node's pool.
     #[inline]
     fn weigh(&mut self) {
         // A connection that counts must be one that is paused, and closed when it stalls.
         let bytes = self.output.capacity() + self.slot_bytes;
         let counts =
             bytes > UNREAD_BYTES_FREE && self.unsent_bytes() + self.slot_bytes > UNREAD_BYTES_FREE;
-        self.share.set(if counts { bytes } else { 0 });
+        self.buffers.set_unsent(if counts { bytes } else { 0 });
     }
 
     /// Sends the output; `Ready` when all of it is sent.

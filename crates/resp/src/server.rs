@@ -4,13 +4,13 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
 use parking_lot::Mutex;
 use quorate_api::acl::Logins;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
-use quorate_api::limits::PENDING_BYTES_MAX;
+use quorate_api::buffers::Pool;
 use quorate_api::topology::Group;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT};
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
@@ -31,7 +31,6 @@ pub use crate::serve::{serve, turn_away};
 use crate::settings;
 use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
-use crate::unread::Unread;
 use crate::worker::Worker;
 
 /// Buffers kept for the next connection that has something to read or write.
@@ -49,9 +48,7 @@ pub(crate) struct Shared {
     pub(crate) denials: Denials,
     /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: Atomic<usize>,
-    /// Bytes of unfinished commands and transactions, of all connections.
-    held_bytes: AtomicUsize,
-    pub(crate) unread: Unread,
+    pub(crate) pool: Pool,
     pub(crate) worker: Worker,
     /// The number of closed connections whose popped elements are still being returned.
     pub(crate) reclaiming: AtomicUsize,
@@ -155,7 +152,8 @@ impl Server {
         let run_id = random_id(&env);
         let random = run_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
         let registry = Registry::new(random.unwrap_or_default());
-        let shared = Arc::new(Shared { registry, diagnostics, ..Shared::default() });
+        let pool = options.buffers.clone();
+        let shared = Arc::new(Shared { registry, diagnostics, pool, ..Shared::default() });
         Self::on_thread(Thread::Main(api), shared, run_id, env, Options { settings, ..options })
     }
 
@@ -359,43 +357,5 @@ impl Server {
             buffer.clear();
             spare.push(buffer);
         }
-    }
-}
-
-/// Counts a connection's unfinished commands against the server's limit.
-pub(crate) struct Account {
-    shared: Arc<Shared>,
-    bytes: usize,
-}
-
-impl Account {
-    pub(crate) fn new(server: &Server) -> Self {
-        Self { shared: Arc::clone(&server.shared), bytes: 0 }
-    }
-
-    /// Sets the connection's part to `bytes`. False, without a change, if that would exceed the
-    /// limit.
-    #[inline]
-    pub(crate) fn hold(&mut self, bytes: usize) -> bool {
-        bytes == self.bytes || self.change_to(bytes)
-    }
-
-    fn change_to(&mut self, bytes: usize) -> bool {
-        let change = |total: usize| {
-            let total = total - self.bytes + bytes;
-            (bytes < self.bytes || total <= PENDING_BYTES_MAX).then_some(total)
-        };
-        let total = &self.shared.held_bytes;
-        let fits = total.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok();
-        if fits {
-            self.bytes = bytes;
-        }
-        fits
-    }
-}
-
-impl Drop for Account {
-    fn drop(&mut self) {
-        self.shared.held_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

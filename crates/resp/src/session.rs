@@ -30,7 +30,7 @@ use crate::encode::Protocol;
 use crate::fronts::placement::Placement;
 use crate::registry::Profile;
 use crate::replies::Replies;
-use crate::server::{Account, Server};
+use crate::server::Server;
 use crate::subscriptions::Subscriptions;
 use crate::tracking::{Executed, Tracking};
 use crate::transaction::Multi;
@@ -100,8 +100,10 @@ pub(crate) struct Session {
     pub(crate) executed: Executed,
     /// Deliveries to subscribers in this turn.
     pub(crate) copies: usize,
-    /// For the bytes of `multi` and `watches`.
-    pub(crate) account: Account,
+    /// The size of `multi` and `watches`.
+    pub(crate) transaction_bytes: usize,
+    /// The turn's budget for replies ended before all available answers were taken.
+    pub(crate) has_more_answers: bool,
     /// What CLIENT CONSISTENCY or READONLY asked for; `None`: the node's default.
     pub(crate) consistency: Option<Consistency>,
     pub(crate) sync_options: SyncOptions,
@@ -146,7 +148,8 @@ impl Session {
             tracking: None,
             executed: Executed::Command,
             copies: 0,
-            account: Account::new(&server),
+            transaction_bytes: 0,
+            has_more_answers: false,
             consistency: None,
             sync_options: SyncOptions::default(),
             blocked: Blocked::No,
@@ -170,6 +173,8 @@ impl Session {
             && !self.ending
             && !self.delivery.holds_commands()
             && !self.replies.is_full()
+            && !self.replies.buffers.has_too_much_submitted()
+            && !self.has_more_answers
             && !self.has_said_much()
     }
 

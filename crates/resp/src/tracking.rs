@@ -244,7 +244,7 @@ impl Session {
     }
 
     fn push_invalidation(&mut self, invalidation: &Invalidation) {
-        let fits = self.server.has_memory_to_answer(invalidation.weight());
+        let fits = self.replies.check_memory(invalidation.weight()).is_ok();
         let told = if fits { invalidation } else { &Invalidation::All };
         self.replies.put_with(|out, protocol| put(out, protocol, told));
     }

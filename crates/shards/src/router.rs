@@ -47,7 +47,6 @@
 mod admin;
 mod alarms;
 mod blocked;
-mod budget;
 mod client;
 mod client_table;
 mod divide;

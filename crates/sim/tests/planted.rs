@@ -48,6 +48,8 @@ const ELSEWHERE: &[Planted] = &[
     Planted::PopTimesOutEarly,
     Planted::ElementNotReturned,
     Planted::ElementReturnedTwice,
+    Planted::PermitLeaksAtElection,
+    Planted::ReadOvertakesWaitingWrite,
     Planted::NoBudget,
     Planted::SnapshotKeepsCaches,
     Planted::CutOffKeepsCaches,

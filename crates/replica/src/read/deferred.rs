@@ -23,7 +23,6 @@ use quorate_env::Clock;
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::PendingRead;
-use crate::apply::lag::PATIENCE_TIMES;
 use crate::entry::Parts;
 use crate::jobs::Job;
 use crate::local::Local;
@@ -197,8 +196,7 @@ impl DeferredReads {
         // Only a disk can be stuck, so only cold reads get the short timeout. Other reads make
         // progress, however long they take.
         let is_cold = matches!(route, Route::Short(Deferral::NotInMemory));
-        let patience =
-            on.settings.patience.saturating_mul(if is_cold { 1 } else { PATIENCE_TIMES });
+        let patience = if is_cold { on.settings.patience } else { on.wait_max() };
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
         self.running.insert(number, Running { batch, now_ms, patience, killed });
@@ -220,7 +218,7 @@ impl DeferredReads {
         for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
             job.kill();
         }
-        let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
+        let patience = on.wait_max();
         while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
             let reason = "this read timed out in the queue for very large reads, which run one \
                 at a time; retry later";
@@ -241,12 +239,6 @@ impl DeferredReads {
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
         let gathered = self.gathered.take().map(|(_, batch)| batch);
         running.chain(gathered).chain(self.queued.drain(..).map(|read| read.batch))
-    }
-
-    /// The bytes of all these reads.
-    pub(super) fn bytes(&self) -> usize {
-        let running = self.running.values().map(|job| job.batch.parts.len());
-        running.chain(self.queued.iter().map(|read| read.batch.parts.len())).sum()
     }
 }
 

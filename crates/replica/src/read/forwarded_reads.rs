@@ -23,7 +23,7 @@ use quorate_keyspace::reply_codec;
 use crate::frames::Frame;
 use crate::local::Local;
 use crate::read::reads::{ReadBatch, Reads};
-use crate::session::{CommandKind, Load, Pipeline, ReadCost, Scale, Turn, Waiter};
+use crate::session::{CommandKind, Pipeline, ReadCost, Turn, Waiter};
 use crate::{entry, failure};
 
 /// The most reads that a member has at the leader at a time. The others wait on the member.
@@ -42,7 +42,6 @@ struct Passed {
     waiter: Waiter,
     /// When its client asked.
     since: Mono,
-    _load: Load,
 }
 
 /// A forwarded read that was sent to the leader, and is not answered yet.
@@ -71,8 +70,6 @@ pub(crate) struct ForwardedReads {
     next_queue: u64,
     sent: BTreeMap<u64, Sent>,
     taken: Vec<Taken>,
-    /// Counts the memory of the reads that wait here.
-    scale: Scale,
     /// It was logged that reads are forwarded.
     told: bool,
 }
@@ -97,16 +94,10 @@ impl ForwardedReads {
         on.answer_all(overdue, &error);
     }
 
-    /// Bytes of reads that wait here.
-    pub(crate) fn bytes(&self) -> usize {
-        self.scale.bytes()
-    }
-
     /// Queues one read.
     pub(crate) fn push(&mut self, part: &[u8], waiter: Waiter, since: Mono) {
         waiter.pass_on();
-        let _load = self.scale.put(part.len());
-        self.queue(Passed { part: part.to_vec(), waiter, since, _load });
+        self.queue(Passed { part: part.to_vec(), waiter, since });
     }
 
     fn queue(&mut self, passed: Passed) {
@@ -136,8 +127,7 @@ impl ForwardedReads {
     /// Takes all that wait, those of a session in their order.
     fn take_waiting(&mut self) -> ReadBatch {
         let mut batch = ReadBatch::default();
-        for Passed { part, waiter, since, _load } in std::mem::take(&mut self.waiting).into_values()
-        {
+        for Passed { part, waiter, since } in std::mem::take(&mut self.waiting).into_values() {
             batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
             batch.since = batch.since.min(since);
         }

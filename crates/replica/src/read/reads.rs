@@ -8,7 +8,6 @@
 
 use std::collections::VecDeque;
 
-use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
@@ -17,7 +16,6 @@ use crate::read::forwarded_reads::ForwardedReads;
 use crate::read::freshness::Freshness;
 use crate::read::overtaking::Overtaking;
 use crate::read::window::Window;
-use crate::scale::SharedScale;
 use crate::session::{Views, Waiter};
 
 /// Reads, encoded as parts, with those who wait for the answers.
@@ -134,8 +132,6 @@ pub(crate) struct Reads {
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    /// Counts the memory of answers that connections have not taken yet.
-    pub(crate) untaken: SharedScale,
     pub(crate) views: Views,
     /// Reused memory of the reader of parts.
     pub(crate) spans: Vec<quorate_api::Span>,
@@ -158,16 +154,6 @@ impl Reads {
         let strict = !self.gathering.is_empty() && self.strict;
         self.put_back(batch);
         self.strict = strict;
-    }
-
-    /// True when no more may be taken in.
-    pub(crate) fn is_full(&self) -> bool {
-        let elsewhere = self.deferred.bytes() + self.forwarded.bytes();
-        let asked = self.confirming.iter().map(|round| &round.batch);
-        let asked = asked.chain(self.questions.iter().map(|question| &question.batch));
-        let waiting = asked.chain(self.indexed.iter().map(|indexed| &indexed.batch));
-        let all = waiting.chain([&self.gathering, &self.immediate, &self.leased]);
-        all.map(|batch| batch.parts.len()).sum::<usize>() + elsewhere > PENDING_BYTES_MAX
     }
 
     /// Everything gathered so far.

@@ -185,13 +185,15 @@ impl Replica {
     /// Creates the pipeline for one connection's requests, without counting it as a client.
     pub fn open_session(&self) -> Pipeline {
         let owned = if self.keyspace().may_be_cold() { Owned::All } else { Owned::Remade };
-        Pipeline::weighing(self.reads.untaken.clone(), owned)
+        Pipeline::weighing(self.settings.buffers.clone(), owned)
     }
 
     /// As [`Replica::open_session`], for a client. [`Replica::session_left`] must follow.
     pub fn open_for_client(&mut self) -> Pipeline {
         self.clients += 1;
-        self.open_session()
+        let pipeline = self.open_session();
+        pipeline.set_window(Rc::clone(&self.admission.window));
+        pipeline
     }
 
     /// Changes this node's own limit.
@@ -201,7 +203,6 @@ impl Replica {
 
     /// From now on, this replica shares the limits of its process with `neighbours`.
     pub fn share_process(&mut self, neighbours: Neighbours, is_root: bool) {
-        self.reads.untaken = neighbours.untaken.clone();
         self.tickets.clients.scale = neighbours.blocked.clone();
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);

@@ -136,8 +136,6 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
     assert!(world.replica.long_patience() > patience, "the others' clients are not given up");
     assert_eq!(longest_step(&mut world), 2);
     assert_eq!(world.replica.apply_queue.unapplied().count(), 0);
-    world.pass_ms(3100);
-    assert_eq!(world.replica.long_patience(), patience);
 
     let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
     drop(world);

@@ -17,7 +17,23 @@ const COMMANDS_MAX: usize = 64;
 
 /// The numbers and times of a session's latest long commands.
 #[derive(Debug, Default)]
-pub(super) struct Executed(VecDeque<(u64, Duration)>);
+pub(super) struct Executed {
+    times: VecDeque<(u64, Duration)>,
+    /// The number after the highest number in `times`.
+    end: u64,
+}
+
+impl Executed {
+    /// Returns how long the command `number` has run on worker threads.
+    #[inline]
+    pub(super) fn time_of(&self, number: u64) -> Duration {
+        if number >= self.end {
+            return Duration::ZERO;
+        }
+        let times = self.times.iter().filter(|(of, _)| *of == number);
+        times.map(|(_, took)| *took).fold(Duration::ZERO, Duration::saturating_add)
+    }
+}
 
 /// Times commands that run one after the other.
 pub(crate) struct Stopwatch<'a> {
@@ -41,7 +57,8 @@ impl Waiter {
     /// Adds to the time of its command, which may run on several lanes in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
-        let Executed(times) = &mut self.pipeline.0.borrow_mut().executed;
+        let Executed { times, end } = &mut self.pipeline.0.borrow_mut().executed;
+        *end = (self.number + 1).max(*end);
         if times.len() == COMMANDS_MAX {
             times.pop_front();
         }
@@ -54,7 +71,6 @@ impl Pipeline {
     pub fn execution_time(&self, answers_ago: u64) -> Duration {
         let state = self.0.borrow();
         let number = state.base.checked_sub(answers_ago.saturating_add(1));
-        let times = state.executed.0.iter().filter(|(of, _)| Some(*of) == number);
-        times.map(|(_, took)| *took).fold(Duration::ZERO, Duration::saturating_add)
+        number.map_or(Duration::ZERO, |number| state.executed.time_of(number))
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use quorate_api::delivery::{Presence, Recipient};
 
-use super::{Pipeline, Scale, Views, Waiter};
+use super::{Pipeline, Views, Waiter};
+use crate::admission::demand::Demand;
 
 #[derive(Debug, Default)]
 pub(super) struct Pops {
@@ -64,12 +65,13 @@ impl Waiter {
         let mut state = pipeline.0.borrow_mut();
         state.is_abandoned = true;
         state.answers.push_back(None);
-        if self.is_placed() {
+        let permit = if self.is_placed() {
             state.place(self.kind, &Views::default());
+            None
         } else {
-            state.begin(self.kind, 0);
-        }
+            state.begin(self.kind, Demand::default(), 0)
+        };
         drop(state);
-        Self::new(&pipeline, 0, self.kind, self.is_placed().then(|| Scale::default().put(0)))
+        Self::new(&pipeline, 0, self.kind, permit)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use quorate_api::Reply;
+use quorate_api::limits::{BUFFER_POOL_BYTES_MIN, UNREAD_BYTES_MAX};
 use std::task::Waker;
 
 const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
@@ -24,8 +25,8 @@ fn go(pipeline: &Pipeline, kind: CommandKind) -> Waiter {
 
 fn hold(pipeline: &Pipeline, kind: CommandKind) {
     let Turn::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
-    let load = Scale::default().put(0);
-    pipeline.hold(HeldCommand { number, kind, part: number.to_le_bytes().to_vec(), load });
+    let demand = Demand::default();
+    pipeline.hold(HeldCommand { number, kind, part: number.to_le_bytes().to_vec(), demand });
 }
 
 #[test]
@@ -61,30 +62,9 @@ fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
 }
 
 #[test]
-fn what_is_held_weighs_until_it_is_released_or_its_session_ends() {
-    let (pipeline, scale) = (Pipeline::default(), Scale::default());
-    let write = go(&pipeline, CommandKind::Write);
-    for bytes in [10, 20] {
-        let Turn::Hold(number) = pipeline.enter(READ) else { panic!("not held") };
-        pipeline.hold(HeldCommand {
-            number,
-            kind: READ,
-            part: vec![0; bytes],
-            load: scale.put(bytes),
-        });
-    }
-    assert_eq!(scale.bytes(), 30);
-    let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let released = pipeline.release(false, &Views::default()).unwrap();
-    assert_eq!(scale.bytes(), 20);
-    drop((pipeline, released));
-    assert_eq!(scale.bytes(), 0);
-}
-
-#[test]
 fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
-    let scale = SharedScale::default();
-    let pipelines = [(); 2].map(|()| Pipeline::weighing(scale.clone(), Owned::All));
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let pipelines = [(); 2].map(|()| Pipeline::weighing(pool.clone(), Owned::All));
     // Shared, so that the test itself costs little.
     let value = bytes::Bytes::from(vec![0; UNREAD_BYTES_MAX / 3 - 1024]);
     let reply = || {
@@ -106,12 +86,12 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     read(1);
     assert_eq!(answers(&pipelines[1]).len(), 1);
     drop(pipelines);
-    assert_eq!(scale.bytes(), 0);
+    assert_eq!(pool.used(), 0);
 }
 
 #[test]
 fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
-    let pipeline = Pipeline::weighing(SharedScale::default(), Owned::Remade);
+    let pipeline = Pipeline::weighing(Pool::default(), Owned::Remade);
     let reads = [(); 4].map(|()| go(&pipeline, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
@@ -128,11 +108,11 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 
 #[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
-    let scale = SharedScale::default();
-    let pipeline = Pipeline::weighing(scale.clone(), Owned::Remade);
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let pipeline = Pipeline::weighing(pool.clone(), Owned::Remade);
     let value = || Ok(Reply::Bulk(vec![0; UNREAD_BYTES_MAX / 3].into()));
     drop(go(&pipeline, READ).answer(value(), 1));
-    assert_eq!(scale.bytes(), 0, "the engine has it, too");
+    assert_eq!(pool.used(), 0, "the engine has it, too");
     pipeline.remakes();
     let pairs: Vec<_> =
         (0..4).map(|_| (go(&pipeline, CommandKind::Write), place(&pipeline))).collect();
@@ -147,7 +127,7 @@ fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     });
     assert_eq!(refused.filter(|refused| *refused).count(), 1);
     drop(go(&pipeline, READ).answer(value(), 3));
-    assert_eq!(scale.bytes(), 0, "those writes are over");
+    assert_eq!(pool.used(), 0, "those writes are over");
 }
 
 #[test]
@@ -250,22 +230,6 @@ fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
     assert!(pipeline.release_with_reads(&Views::default()).is_none());
     assert!(pipeline.release(true, &Views::default()).is_none());
     drop(read);
-}
-
-#[test]
-fn a_placed_read_weighs_until_it_is_answered() {
-    let (pipeline, scale) = (Pipeline::default(), Scale::default());
-    let write = go(&pipeline, CommandKind::Write);
-    let Turn::Hold(number) = pipeline.enter(READ) else { panic!("not held") };
-    pipeline.hold(HeldCommand { number, kind: READ, part: vec![0; 10], load: scale.put(10) });
-    let (read, _) = pipeline.release(true, &Views::default()).unwrap();
-    assert_eq!(scale.bytes(), 10);
-    let pipeline = read.hold_again(vec![0; 10]).unwrap();
-    assert_eq!(scale.bytes(), 10, "held again");
-    let (read, _) = pipeline.release(true, &Views::default()).unwrap();
-    drop(read.answer(Ok(Reply::Nil), 1));
-    assert_eq!(scale.bytes(), 0);
-    drop(write);
 }
 
 #[test]

@@ -27,13 +27,12 @@ use quorate_engine::EngineError;
 use quorate_env::Mono;
 use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
 
-use crate::apply::lag::PATIENCE_TIMES;
 use crate::effects::Stop;
 use crate::entry::{self, Conditions, Part, Parts};
 use crate::jobs::Job;
 use crate::line::{Line, Place};
 use crate::local::Local;
-use crate::session::{Load, Pipeline, Waiter};
+use crate::session::{Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
 
@@ -48,8 +47,6 @@ struct Request {
     args: OwnedArgs,
     conditions: Conditions,
     since: Mono,
-    /// Counts it among the commands that wait on this node.
-    _load: Load,
 }
 
 /// What a build waits for.
@@ -142,7 +139,6 @@ impl Staging {
             args: parts.args(&command).into(),
             conditions: parts.conditions(),
             since: on.now(),
-            _load: writes.held.put(part.len()),
         };
         let (db, spec, args) = (request.db, request.spec, request.args.as_args());
         let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
@@ -332,7 +328,7 @@ impl Staging {
         // Without a leader, release all waiting commands at once, or each would wait for its error
         // in turn.
         let (now, is_leaderless) = (on.now(), on.is_leaderless());
-        let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
+        let patience = on.wait_max();
         let is_over = |request: &Request| is_leaderless || now.since(request.since) > patience;
         while let Some((_, request)) = self.waiting.pop_front_if(|(_, request)| is_over(request)) {
             request.push(on, writes);

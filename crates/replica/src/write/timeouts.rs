@@ -16,8 +16,8 @@ use crate::write::placed::Placed;
 use crate::write::writes::answer_lost;
 
 impl Writes {
-    /// On each tick: fails the writes that have waited too long.
-    pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) {
+    /// On each tick: fails the writes that have waited too long. Returns whether there were any.
+    pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) -> bool {
         self.deposed_in = None;
         let now = on.now();
         let brief = on.patience();
@@ -27,8 +27,9 @@ impl Writes {
         while !is_trying && self.oldest().is_some_and(|since| now.since(since) > brief) {
             lost.extend(self.pop());
         }
-        if !lost.is_empty() {
-            let error = if on.is_leading() { too_much(on) } else { on.no_leader() };
+        let has_unsent = !lost.is_empty();
+        if has_unsent {
+            let error = unsent_error(on);
             answer_lost(on, lost, &error);
         }
         // A write that may have been proposed gets the full wait, because a leader may still commit
@@ -36,7 +37,7 @@ impl Writes {
         let patience = on.long_patience();
         let overdue = |since: Mono| now.since(since) > patience;
         if planted::is(Planted::ForwardRetried) {
-            let hasty = |since: Mono| now.since(since) > patience / 4;
+            let hasty = |since: Mono| now.since(since) > on.settings.patience / 4;
             for (_, sent) in self.take_sent(|sent| hasty(sent.since)) {
                 self.put_back(sent.batch, 0);
             }
@@ -63,15 +64,19 @@ impl Writes {
                 && !keep_only_pops(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
         });
         late.extend(gone.into_iter().map(|(_, sent)| Lost::from(sent.batch)));
+        let has_late = late.iter().any(|lost| !lost.waiters.is_empty());
         answer_lost(on, late, &unknown);
-        self.resolve_lost_pops(on);
+        self.resolve_lost_batches(on);
+        has_unsent || has_late
     }
 
-    /// A forwarded pop may have been lost with its connection, which only becomes certain when a
-    /// later batch is applied. On an idle node, forwards an empty transaction for that purpose.
-    fn resolve_lost_pops(&mut self, on: &Local) {
-        let is_idle = !self.has_open() && !self.any_sent(|sent| !sent.has_timed_out);
-        if is_idle && self.any_sent(|sent| sent.term == on.term()) && on.other_leader().is_some() {
+    /// A forwarded batch may have been lost with its connection, which only becomes certain when a
+    /// later batch is applied. If no batch has followed for a while, forwards an empty transaction
+    /// for that purpose.
+    fn resolve_lost_batches(&mut self, on: &Local) {
+        let is_recent = |since: Mono| on.now().since(since) < on.settings.patience / 2;
+        let is_idle = !self.has_open() && !self.any_sent(|sent| is_recent(sent.since));
+        if is_idle && self.any_sent(|sent| sent.term == on.term()) && on.is_served() {
             self.push_unawaited(on, |out| entry::put_transaction(out, &Transaction::default()));
         }
     }
@@ -98,14 +103,19 @@ fn keep_only_pops(
     true
 }
 
-/// The error of a leader that could not propose a write in time, because the disks can't keep
-/// up.
-fn too_much(on: &Local) -> Error {
-    let reason = if on.log.borrow().is_short_of_files() {
-        "the leader can't write its log because it has too many files open; close connections, \
-         or raise the open file limit"
+/// Returns the error for a write that has timed out before it was proposed or forwarded.
+pub(crate) fn unsent_error(on: &Local) -> Error {
+    if !on.is_leading() {
+        on.no_leader()
+    } else if on.log.borrow().is_short_of_files() {
+        Error::not_applied(
+            "the leader can't write its log because it has too many files open; close \
+             connections, or raise the open file limit",
+        )
     } else {
-        "this write timed out in the leader's queue; send fewer concurrent writes, and retry later"
-    };
-    Error::Overloaded { reason: reason.into() }
+        Error::not_applied(
+            "earlier writes have not completed in time, probably because disks are stalled; run \
+             `quorate doctor`",
+        )
+    }
 }

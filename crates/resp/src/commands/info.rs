@@ -248,7 +248,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("mem_fragmentation_ratio", format_args!("{whole}.{part:02}"));
     }
     // Unread replies, without the small buffer that every connection has.
-    lines.put("mem_clients_normal", facts.session.server.shared.unread.bytes());
+    lines.put("mem_clients_normal", facts.session.server.shared.pool.used());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
     lines.put_counters_since_reset(facts, Category::Memory);
     lines.put("number_of_cached_scripts", facts.status.scripts);

@@ -42,7 +42,7 @@ impl Session {
         let of_data = [
             ("peak.allocated", number(peak)),
             ("total.allocated", number(used)),
-            ("clients.normal", number(self.server.shared.unread.bytes())),
+            ("clients.normal", number(self.server.shared.pool.used())),
             ("overhead.total", number(used - dataset)),
             ("keys.count", number(keys)),
             ("keys.bytes-per-key", number(used.checked_div(keys).unwrap_or_default())),
@@ -56,7 +56,7 @@ impl Session {
     fn memory_doctor(&self, status: &Status) -> String {
         let (used, limit) = (status.engine_memory_bytes, status.max_memory_bytes);
         let resident = self.server.env.tasks.usage().map_or(0, |usage| usage.resident_bytes);
-        let unread = self.server.shared.unread.bytes() as u64;
+        let unread = self.server.shared.pool.used() as u64;
         let mut lines = Vec::new();
         if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
             lines.push(format!(

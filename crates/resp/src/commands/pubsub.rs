@@ -91,8 +91,8 @@ impl Session {
             return Flow::Later;
         }
         let bytes = args.payload_bytes() + args.len() * CONFIRMATION_BYTES;
-        if !self.server.has_memory_to_answer(bytes) {
-            self.answer(&Err(crate::unread::overloaded()));
+        if let Err(error) = self.replies.check_memory(bytes) {
+            self.answer(&Err(error));
             return Flow::Done;
         }
         self.begin_subscribing(spec, kind(spec.id), args, Direction::Subscribe);

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::slot::slot;
 use quorate_api::{
-    Answer, Args, Call, CommandId, Consistency, Error, OwnedCall, Reply, Spec, Transaction, Watch,
-    command,
+    Answer, Args, Call, CommandId, Consistency, OwnedCall, Reply, Spec, Transaction, Watch, command,
 };
 
 use crate::blocked::Blocked;
@@ -18,7 +17,6 @@ use crate::replies::{Awaited, Due};
 use crate::session::{Flow, Session};
 use crate::transaction::Multi;
 use crate::translated::import;
-use crate::unread::{overloaded, returns_values};
 use crate::watches::Watches;
 use crate::words::is;
 
@@ -59,9 +57,7 @@ impl Session {
         if let Err(reply) = queued {
             return self.refuse(spec, of, Ok(reply));
         }
-        if !self.hold() {
-            return self.refuse(spec, of, Err(too_much_held()));
-        }
+        self.measure_transaction();
         self.profile.queued.set(self.multi.as_ref().map(Multi::len));
         self.reply(Reply::Simple("QUEUED".into()));
         Flow::Done
@@ -71,6 +67,7 @@ impl Session {
         if self.multi.is_none() {
             return self.reply(Reply::err("EXEC without MULTI"));
         }
+        let bytes = self.transaction_bytes;
         let watch_failed = self.watches.failed;
         let watches = std::mem::take(&mut self.watches);
         let mut multi = self.end_transaction().unwrap_or_default();
@@ -109,18 +106,13 @@ impl Session {
             return self.reply(answer.unwrap_or(Reply::NilArray));
         }
         let due = due(&transaction);
-        if due == Due::Write
-            && self.server.shared.unread.is_crowded()
-            && returns_something(&transaction)
-        {
-            return self.answer(&Err(overloaded()));
-        }
         if transaction.calls.is_empty() && transaction.watches.len() > 1 && self.has_shards() {
             transaction.watches = self.check_other_slots(transaction.watches);
         }
         if self.server.tap.is_active() {
             self.tap_transaction(&transaction);
         }
+        self.charge_request(bytes);
         self.node.transact(transaction);
         if !splice.is_remote() {
             // The transaction may change the connection (SELECT), but only if it takes effect.
@@ -165,8 +157,7 @@ impl Session {
         self.watches = Watches::default();
         self.profile.queued.set(None);
         self.profile.watched.set(0);
-        // Holding less is always allowed.
-        let _less = self.hold();
+        self.measure_transaction();
         multi
     }
 
@@ -182,6 +173,7 @@ impl Session {
         if self.server.tap.is_active() {
             self.tap_command(spec, args);
         }
+        self.charge_request(args.payload_bytes());
         let consistency = Consistency::Linearizable;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();
@@ -197,14 +189,11 @@ impl Session {
             _ => None,
         };
         self.profile.watched.set(self.watches.len());
-        let held = self.hold();
-        if added.is_some() && held {
+        self.measure_transaction();
+        if added.is_some() {
             return Ok(Reply::Ok);
         }
         self.watches.failed = true;
-        if !held {
-            return Err(too_much_held());
-        }
         match answer {
             Ok(Reply::Error(_)) | Err(_) => answer,
             Ok(_) => Ok(Reply::err("the keys could not be watched")),
@@ -214,22 +203,14 @@ impl Session {
     pub(crate) fn unwatch(&mut self) -> Reply {
         self.watches = Watches::default();
         self.profile.watched.set(0);
-        let _less = self.hold();
+        self.measure_transaction();
         Reply::Ok
     }
 
-    /// Accounts for what the transaction and the watches hold; false when all connections hold too
-    /// much.
-    fn hold(&mut self) -> bool {
-        let multi = self.multi.as_ref().map_or(0, Multi::bytes);
-        self.account.hold(multi + self.watches.bytes())
-    }
-}
-
-/// Why a transaction may not grow.
-fn too_much_held() -> Error {
-    Error::Overloaded {
-        reason: "this node has reached its memory limit for unfinished transactions".into(),
+    /// Records the size of the transaction and the watches. The connection reserves that memory
+    /// before it reads further commands.
+    fn measure_transaction(&mut self) {
+        self.transaction_bytes = self.multi.as_ref().map_or(0, Multi::bytes) + self.watches.bytes();
     }
 }
 
@@ -238,9 +219,4 @@ fn due(transaction: &Transaction) -> Due {
     let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
     let writes = transaction.calls.iter().any(writes);
     if writes { Due::Write } else { Due::Read }
-}
-
-/// True for a transaction whose answer may be large.
-fn returns_something(transaction: &Transaction) -> bool {
-    transaction.calls.iter().any(|call| returns_values(call.spec, call.args.as_args()))
 }

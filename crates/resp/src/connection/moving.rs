@@ -8,13 +8,14 @@ use quorate_env::Stream;
 
 use super::Connection;
 use crate::access::Who;
+use crate::buffers::Buffers;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
 use crate::fronts::placement::Placement;
 use crate::input::{DetachedInput, Input};
 use crate::output::DetachedOutput;
 use crate::registry::Profile;
-use crate::server::{Account, Server};
+use crate::server::Server;
 use crate::session::Session;
 use crate::transaction::Multi;
 use crate::watches::Watches;
@@ -27,14 +28,14 @@ pub(crate) struct Detached {
     input: DetachedInput,
     /// Waiting for the client to read this output could deadlock, because some clients send a whole
     /// pipeline first.
-    output: DetachedOutput,
+    output: (DetachedOutput, Buffers),
     decoder: Decoder,
     spans: Vec<Span>,
     is_at_end: bool,
     user: Who,
     multi: Option<Multi>,
     watches: Watches,
-    account: Account,
+    transaction_bytes: usize,
     sync_options: SyncOptions,
     placement: Placement,
 }
@@ -55,7 +56,7 @@ impl Connection {
             user: session.access.into_user(),
             multi: session.multi,
             watches: session.watches,
-            account: session.account,
+            transaction_bytes: session.transaction_bytes,
             sync_options: session.sync_options,
             placement: session.placement,
         };
@@ -81,7 +82,7 @@ impl Connection {
         session.access = detached.user.into();
         session.multi = detached.multi;
         session.watches = detached.watches;
-        session.account = detached.account;
+        session.transaction_bytes = detached.transaction_bytes;
         session.sync_options = detached.sync_options;
         session.placement = detached.placement.moved(server.is_front());
         Self {

@@ -15,8 +15,6 @@ pub enum Refusal {
     },
     /// All arguments together are too large.
     Command,
-    /// There is no memory for it at the moment.
-    NoMemory,
 }
 
 /// The progress of discarding a command.
@@ -30,12 +28,11 @@ pub(super) struct Refused {
 }
 
 impl Decoder {
-    /// Discards the rest of the current command; false when none has begun.
-    pub fn refuse(&mut self, why: Refusal) -> bool {
+    /// Discards the rest of the current command.
+    pub(super) fn refuse(&mut self, why: Refusal) {
         if self.missing > 0 && self.refused.is_none() {
             self.refused = Some(Refused { why, left: std::mem::take(&mut self.at), bytes: 0 });
         }
-        self.refused.is_some()
     }
 
     /// Skips the rest of a refused command.

@@ -17,7 +17,6 @@ use crate::output::PIECE_BYTES;
 use crate::replies::{Awaited, Due, Next};
 use crate::transaction::Splice;
 use crate::translated;
-use crate::unread::overloaded;
 
 /// A map with this many pairs is large, however small they are.
 const LONG_PAIRS: usize = PIECE_BYTES / 32;
@@ -27,8 +26,8 @@ impl Session {
     pub(crate) fn reply(&mut self, reply: Reply) {
         // Local commands with large replies change nothing, so they can be refused.
         let bytes = encode::bytes(&reply);
-        if !self.server.has_memory_to_answer(bytes) {
-            self.answer(&Err(overloaded()));
+        if let Err(error) = self.replies.check_memory(bytes) {
+            self.answer(&Err(error));
         } else if bytes < PIECE_BYTES || self.muted || reply.is_error() {
             self.answer(&Ok(reply));
         } else {
@@ -70,14 +69,19 @@ impl Session {
         self.ending = true;
     }
 
-    /// Takes the node's answers, in order, as long as the client reads; true when there was one.
-    pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut progress = false;
+    /// Takes the node's answers, in order, as long as the client reads and fewer than `unsent_max`
+    /// bytes are unsent. Returns whether the connection has made progress.
+    pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>, unsent_max: usize) -> bool {
+        let mut progress = std::mem::take(&mut self.has_more_answers);
         if self.meter.is_idle() && !self.replies.all_answered() {
             self.meter.start(self.server.env.clock.now());
         }
         while let next @ (Next::Answer | Next::Message | Next::Told) = self.replies.next() {
             if self.replies.is_output_full() {
+                break;
+            }
+            if self.replies.unsent_bytes() >= unsent_max {
+                self.has_more_answers = true;
                 break;
             }
             if let Next::Message | Next::Told = next {
@@ -93,6 +97,7 @@ impl Session {
             self.take_answer(awaited, answer);
             self.measured_bytes = None;
         }
+        self.replies.buffers.on_answered(self.replies.taken);
         progress
     }
 
@@ -260,7 +265,7 @@ impl Session {
             }
             _ => 0,
         };
-        if bytes > UNREAD_BYTES_FREE || (bytes > 0 && self.replies.is_refusing()) {
+        if bytes > UNREAD_BYTES_FREE {
             if let Some(refusal) = self.no_memory(bytes, due) {
                 self.server.free(Box::new(answer));
                 self.count(of, &refusal);
@@ -278,7 +283,7 @@ impl Session {
 
     /// The error that replaces a large reply if there is no memory for it.
     fn no_memory(&mut self, bytes: usize, due: Due) -> Option<Answer> {
-        if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
+        if bytes > OUTPUT_BYTES_MAX {
             let text = format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes");
             return Some(match due {
                 Due::Read | Due::List => {
@@ -291,7 +296,9 @@ impl Session {
                 }
             });
         }
-        let fits = !self.replies.is_refusing() && self.server.has_memory_to_answer(bytes);
-        (due.is_read() && !fits).then(|| Err(overloaded()))
+        if !due.is_read() {
+            return None;
+        }
+        self.replies.check_memory(bytes).err().map(Err)
     }
 }

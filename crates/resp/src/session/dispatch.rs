@@ -21,7 +21,6 @@ use crate::replies::{Awaited, Due};
 use crate::tracking::Executed;
 use crate::transaction::Multi;
 use crate::translated::{self, Translation};
-use crate::unread::{overloaded, returns_values};
 use crate::words::{is, is_about_node};
 
 /// Commands that the node executes.
@@ -51,7 +50,6 @@ impl Session {
             && self.tracking.is_none()
             && self.replying == Replying::On
             && !self.only_listens()
-            && !self.server.shared.unread.is_crowded()
             && !self.server.is_loading()
             // Order matters: the end of loading changes the version of the users.
             && self.access.is_free(self.server.users_version.get())
@@ -92,9 +90,6 @@ impl Session {
 
     /// Makes every check, in the same order as Redis.
     fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> Flow {
-        if self.replies.is_refusing() {
-            return self.refuse_unread(found);
-        }
         if !self.renew_access() {
             self.end_access();
             return Flow::Done;
@@ -227,10 +222,6 @@ impl Session {
 
     /// Hands a data command to the node, and awaits its answer.
     fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
-        if self.is_crowded_for(spec, args) {
-            self.under_way = None;
-            return self.refuse(spec, of, Err(overloaded()));
-        }
         if spec.family == Family::Search {
             self.search(spec, of, args);
             return Flow::Done;
@@ -259,12 +250,11 @@ impl Session {
         Flow::Done
     }
 
-    /// True for a write that may return much while memory is short. It must be refused now, because
-    /// its answer can't be withheld later.
-    pub(crate) fn is_crowded_for(&self, spec: &'static Spec, args: Args<'_>) -> bool {
-        spec.flags.has(Flags::WRITE)
-            && self.server.shared.unread.is_crowded()
-            && returns_values(spec, args)
+    /// Charges the `bytes` of the request that is submitted next, until the request is answered.
+    #[inline]
+    pub(crate) fn charge_request(&mut self, bytes: usize) {
+        let is_routed = self.server.is_sharded.get();
+        self.replies.buffers.on_submit(self.replies.asked + 1, bytes, is_routed);
     }
 
     /// Hands a data command to the node.
@@ -273,6 +263,7 @@ impl Session {
         if self.server.tap.is_active() {
             self.tap_command(spec, args);
         }
+        self.charge_request(args.payload_bytes());
         let consistency = Consistency::Configured;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
     }
@@ -359,23 +350,6 @@ impl Session {
         self.abort_transaction();
         self.answer(&answer);
         Flow::Refused
-    }
-
-    /// Refuses a command of a client that has left too much unread.
-    fn refuse_unread(&mut self, found: Option<&'static Spec>) -> Flow {
-        self.server.close_stalled();
-        if self.server.shared.unread.is_full() {
-            self.end_with(&Err(overloaded()));
-            return Flow::Done;
-        }
-        match found {
-            Some(spec) => self.refuse(spec, Counted::command(spec), Err(overloaded())),
-            None => {
-                self.abort_transaction();
-                self.answer(&Err(overloaded()));
-                Flow::Done
-            }
-        }
     }
 
     /// Answers a command that the decoder has discarded.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, DEFAULT_USER, Known, User, Users};
 use quorate_api::limits::{
-    COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PENDING_BYTES_MAX, PIPELINE_COMMANDS_MAX,
-    REFUSED_BYTES_MAX, UNREAD_BYTES_EASY, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX,
-    UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
+    COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, REFUSED_BYTES_MAX,
+    UNREAD_BYTES_EASY, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
 };
 use quorate_resp::Options;
 
@@ -20,7 +19,7 @@ fn world() -> (World, usize) {
 }
 
 /// The command in RESP.
-fn encode(command: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn encode(command: &[&[u8]]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", command.len()).into_bytes();
     for part in command {
         bytes.extend(format!("${}\r\n", part.len()).bytes());
@@ -49,8 +48,6 @@ fn world_with_a_big_value(times: usize) -> (World, Vec<u8>) {
 }
 
 const BIG: usize = 1_000_000;
-const OVERLOADED: &[u8] =
-    b"-OVERLOADED nothing was changed, retry later: replies that clients have not read";
 
 /// `CLIENT LIST`'s figure for the first connection, as another one sees it.
 fn figure(world: &mut World, name: &str) -> usize {
@@ -232,7 +229,6 @@ fn a_busy_connection_lets_others_have_their_turn() {
     assert!(world.turns - before >= 10_000 / 1024, "turns are bounded");
 }
 
-/// Writes all of `input` before it reads anything, as most clients do with a pipeline.
 #[test]
 fn a_large_reply_lets_others_have_their_turn() {
     let (mut world, get) = world_with_a_big_value(20);
@@ -246,7 +242,8 @@ fn a_large_reply_lets_others_have_their_turn() {
     assert_eq!(unread(&mut world), 0);
 }
 
-fn write_whole(world: &mut World, link: usize, input: &[u8]) {
+/// Writes all of `input` before it reads anything, as most clients do with a pipeline.
+pub(crate) fn write_whole(world: &mut World, link: usize, input: &[u8]) {
     let mut sent = 0;
     while sent < input.len() {
         let pushed = world.push(link, &input[sent..]);
@@ -272,46 +269,6 @@ fn a_pipeline_that_is_written_whole_before_it_is_read_is_answered() {
     let received = world.receive(link);
     assert_eq!(received.len(), b"$10485760\r\n".len() + (10 << 20) + b"\r\n+OK\r\n".len());
     assert_eq!(unread(&mut world), 0);
-}
-
-#[test]
-fn a_pipeline_whose_replies_have_no_memory_is_told_so_command_by_command() {
-    const TIMES: usize = 60_000;
-    let (mut world, link) = world();
-    world.fake.put(b"k", Bytes::from(vec![b'v'; 5_000]));
-    let mut input = encode(&[b"GET", b"k"]).repeat(TIMES);
-    input.extend(b"INCR n\r\nMULTI\r\nINCR n\r\nEXEC\r\n");
-    write_whole(&mut world, link, &input);
-    assert!(unread(&mut world) <= UNREAD_BYTES_MAX);
-    let received = world.receive(link);
-    let (mut answered, mut refused, mut rest) = (0, 0, received.as_slice());
-    while !rest.is_empty() {
-        let line = rest.iter().position(|byte| *byte == b'\n').unwrap() + 1;
-        let value = rest.starts_with(b"$5000\r\n");
-        assert!(value || rest.starts_with(OVERLOADED), "{}", rest[..line].escape_ascii());
-        (answered, refused) = if value { (answered + 1, refused) } else { (answered, refused + 1) };
-        rest = &rest[line + if value { 5_002 } else { 0 }..];
-    }
-    assert!(answered > TIMES / 2 && refused > 0, "{answered} answered");
-    assert_eq!(answered + refused, TIMES + 4, "every command has one answer");
-    // What was said to be refused did not happen, and what comes now does.
-    assert_eq!(world.send(link, b"INCR n\r\nGET nosuch\r\n"), b":1\r\n$-1\r\n");
-}
-
-#[test]
-fn who_writes_for_ever_and_never_reads_is_cut() {
-    let (mut world, link) = world();
-    world.fake.put(b"k", Bytes::from(vec![b'v'; 50_000]));
-    let input = encode(&[b"GET", b"k"]).repeat(50_000);
-    let mut most = 0;
-    while !world.is_gone(link) {
-        if world.push(link, &input) == 0 {
-            world.advance_ms(UNREAD_PAUSE_MS_MAX);
-        }
-        most = most.max(unread(&mut world));
-        assert!(world.clock_ms() < 2 * UNREAD_STALL_MS_MAX, "nothing definite happens");
-    }
-    assert!(most <= UNREAD_BYTES_MAX + UNREAD_BYTES_FREE, "{most} bytes");
 }
 
 #[test]
@@ -366,46 +323,6 @@ fn the_last_words_reach_a_client_that_is_still_writing() {
 }
 
 #[test]
-fn half_sent_commands_of_all_connections_together_are_bounded() {
-    let mut world = World::new(Options::default());
-    let whole = encode(&[b"SET", b"k", &vec![b'x'; VALUE_BYTES_MAX]]);
-    let (part, rest) = whole.split_at(VALUE_BYTES_MAX - 1);
-    let rest = [rest, b"PING\r\n"].concat();
-    let links: Vec<usize> = (0..PENDING_BYTES_MAX / VALUE_BYTES_MAX + 2)
-        .map(|_| {
-            let link = world.connect();
-            assert!(world.send(link, part).is_empty());
-            link
-        })
-        .collect();
-    // Whoever had no memory hears of it when the command is whole, and can go on.
-    let mut answers = links.iter().map(|link| world.send(*link, &rest)).collect::<Vec<_>>();
-    answers.sort();
-    answers.dedup();
-    let refusal =
-        b"-OVERLOADED nothing was changed, retry later: too many bytes of unfinished commands\r\n";
-    assert_eq!(
-        answers,
-        [b"+OK\r\n+PONG\r\n".to_vec(), [refusal.as_slice(), b"+PONG\r\n"].concat()]
-    );
-    let links: Vec<usize> = (0..PENDING_BYTES_MAX / VALUE_BYTES_MAX + 2)
-        .map(|_| {
-            let link = world.connect();
-            assert!(world.send(link, part).is_empty());
-            link
-        })
-        .collect();
-    let fresh = world.connect();
-    assert_eq!(world.send(fresh, b"PING\r\n"), b"+PONG\r\n");
-    // What is given up is free again.
-    for link in links {
-        world.hang_up(link);
-    }
-    let link = world.connect();
-    assert!(world.send(link, part).is_empty());
-}
-
-#[test]
 fn a_transaction_is_bounded_too() {
     let (mut world, link) = world();
     let big = encode(&[b"SET", b"k", &vec![b'x'; COMMAND_BYTES_MAX / 3]]);
@@ -457,119 +374,6 @@ fn an_idle_connection_holds_no_buffers() {
 }
 
 #[test]
-fn what_all_clients_together_have_not_read_is_bounded() {
-    const TIMES: usize = 50;
-    let (mut world, get) = world_with_a_big_value(TIMES);
-    let links: Vec<usize> = (0..30).map(|_| world.connect()).collect();
-    for link in &links {
-        world.push(*link, &get);
-    }
-    let held = unread(&mut world);
-    assert!(held <= UNREAD_BYTES_MAX, "{held} bytes wait for clients that do not read");
-    // Small replies go on, and whoever is refused can go on as well.
-    let other = world.connect();
-    assert_eq!(world.send(other, b"SET k v\r\nGET k\r\n"), b"+OK\r\n$1\r\nv\r\n");
-    let whole = format!("*{TIMES}\r\n").len() + TIMES * (b"$1000000\r\n".len() + BIG + 2);
-    let (mut answered, mut refused) = (0, Vec::new());
-    for link in links {
-        let received = world.receive(link);
-        if received.starts_with(OVERLOADED) {
-            refused.push(link);
-        } else {
-            assert_eq!(received.len(), whole, "a reply under way is lost");
-            answered += 1;
-        }
-        assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
-    }
-    assert_eq!(answered, UNREAD_BYTES_MAX / whole);
-    // Now that they have read, there is space again.
-    for link in refused {
-        assert_eq!(world.send(link, &get).len(), whole);
-    }
-    assert_eq!(unread(&mut world), 0);
-}
-
-#[test]
-fn where_there_is_no_memory_connections_with_unread_replies_are_not_read_from() {
-    let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
-    let hog = world.connect();
-    world.push(hog, &get);
-    world.fake.put(b"k", Bytes::from(vec![b'v'; 5_000]));
-    let (link, before) = (world.connect(), unread(&mut world));
-    let input = encode(&[b"GET", b"k"]).repeat(30_000);
-    let pushed = world.push(link, &input);
-    let more = unread(&mut world) - before;
-    assert!((1..UNREAD_BYTES_FREE + 10_000).contains(&more), "{more} bytes");
-    // It reads on, and so does the server.
-    let (mut received, mut sent) = (0, pushed);
-    while sent < input.len() || received % 5_009 != 0 || received < 30_000 * 5_009 {
-        sent += world.push(link, &input[sent..]);
-        let some = world.receive_some(link, PIPE_BYTES).len();
-        assert!(some > 0, "it stands still with {received} bytes received");
-        received += some;
-    }
-    assert_eq!(received, 30_000 * (b"$5000\r\n".len() + 5_000 + 2));
-}
-
-#[test]
-fn a_write_that_has_happened_is_told_however_little_memory_there_is() {
-    let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
-    for key in [b"a", b"b", b"c"] {
-        world.fake.put(key, Bytes::from(vec![b'v'; BIG]));
-    }
-    world.fake.hold();
-    let (hog, early) = (world.connect(), world.connect());
-    world.push(hog, &get);
-    world.push(early, b"GETDEL a\r\n");
-    world.release(usize::MAX);
-    // Its write was under way when the memory was given to another.
-    assert_eq!(world.receive(early).len(), b"$1000000\r\n".len() + BIG + 2);
-    // One that would come now is refused before it happens, so that refusing it is the truth.
-    for command in [
-        &b"GETDEL b\r\n"[..],
-        b"MULTI\r\nGETDEL b\r\nEXEC\r\n",
-        b"MULTI\r\nINCR n\r\nGET b\r\nEXEC\r\n",
-        b"MULTI\r\nGET b\r\nEXEC\r\n",
-        b"GET b\r\n",
-    ] {
-        let received = world.send(early, command);
-        let last = received.rsplit(|byte| *byte == b'+').next().unwrap();
-        let last = last.strip_prefix(b"QUEUED\r\n").unwrap_or(last);
-        let shown = received[..received.len().min(100)].escape_ascii();
-        assert!(last.starts_with(OVERLOADED), "{} got {shown}", command.escape_ascii());
-    }
-    // What returns nothing large goes on.
-    assert_eq!(world.send(early, b"INCR n\r\n"), b":1\r\n");
-    assert_eq!(
-        world.send(early, b"MULTI\r\nINCR n\r\nEXEC\r\n"),
-        b"+OK\r\n+QUEUED\r\n*1\r\n:2\r\n"
-    );
-    world.hang_up(hog);
-    assert_eq!(world.send(early, b"GETDEL b\r\n").len(), b"$1000000\r\n".len() + BIG + 2);
-}
-
-#[test]
-fn a_client_that_takes_nothing_frees_memory_for_those_that_read() {
-    let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
-    let (slow, reader) = (world.connect(), world.connect());
-    world.push(slow, &get);
-    assert!(world.send(reader, b"GET big\r\n").starts_with(OVERLOADED));
-    world.advance_ms(UNREAD_STALL_MS_MAX - 1_000);
-    // Slow is not stalled: it has taken something.
-    assert!(!world.receive_some(slow, PIPE_BYTES).is_empty());
-    world.advance_ms(2_000);
-    assert!(world.send(reader, b"GET big\r\n").starts_with(OVERLOADED));
-    assert!(!world.is_closed(slow));
-    // While nobody else needs the memory, it may take as long as it likes.
-    world.advance_ms(UNREAD_STALL_MS_MAX);
-    assert!(!world.is_closed(slow));
-    assert!(world.send(reader, b"GET big\r\n").starts_with(OVERLOADED));
-    world.settle();
-    assert!(world.is_closed(slow));
-    assert!(world.send(reader, b"GET big\r\n").starts_with(b"$1000000\r\n"));
-}
-
-#[test]
 fn a_read_whose_reply_is_too_large_says_so_and_nothing_about_doubt() {
     let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG + 1);
     let link = world.connect();
@@ -580,24 +384,6 @@ fn a_read_whose_reply_is_too_large_says_so_and_nothing_about_doubt() {
         received[..received.len().min(100)].escape_ascii()
     );
     assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
-}
-
-#[test]
-fn transactions_of_all_connections_together_are_bounded() {
-    let mut world = World::new(Options::default());
-    let big = encode(&[b"SET", b"k", &vec![b'x'; VALUE_BYTES_MAX]]);
-    let links: Vec<usize> = (0..=PENDING_BYTES_MAX / VALUE_BYTES_MAX)
-        .map(|_| {
-            let link = world.connect();
-            assert_eq!(world.send(link, b"MULTI\r\n"), b"+OK\r\n");
-            link
-        })
-        .collect();
-    let answers: Vec<Vec<u8>> = links.iter().map(|link| world.send(*link, &big)).collect();
-    assert_eq!(answers[0], b"+QUEUED\r\n");
-    let refused = answers.iter().position(|answer| answer.starts_with(b"-")).unwrap();
-    assert!(answers[refused].starts_with(b"-OVERLOADED nothing was changed"));
-    assert!(world.send(links[refused], b"EXEC\r\n").starts_with(b"-EXECABORT"));
 }
 
 #[test]

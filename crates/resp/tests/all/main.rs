@@ -7,6 +7,7 @@
     reason = "test code outside of test functions"
 )]
 
+mod buffers;
 mod client;
 mod commands_md;
 mod connection;

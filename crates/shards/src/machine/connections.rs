@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -48,8 +48,6 @@ const REFUSED: u8 = 0;
 pub(crate) struct Connections {
     /// The worker thread that encodes and decodes large messages.
     pub(crate) worker: Arc<Worker>,
-    /// The total size of the large responses that local members have not yet sent to other nodes.
-    unsent_bytes: Arc<AtomicUsize>,
     /// For each shard, a log index that covers all responses that this node's routers have
     /// received. `WAIT` uses this index. It is 0 only if this node's clients cannot have used the
     /// shard, either remotely or through a local member.
@@ -63,7 +61,6 @@ pub(crate) struct Connections {
 /// by another node.
 pub(crate) struct Terms {
     pub(crate) worker: Arc<Worker>,
-    pub(crate) unsent_bytes: Arc<AtomicUsize>,
     pub(crate) leaving: watch::Receiver<bool>,
     pub(crate) retirement: watch::Receiver<bool>,
 }
@@ -224,7 +221,6 @@ impl Machine {
         };
         let terms = Terms {
             worker: Arc::clone(&connections.worker),
-            unsent_bytes: Arc::clone(&connections.unsent_bytes),
             leaving: connections.leaving.subscribe(),
             retirement: member.retirement(),
         };

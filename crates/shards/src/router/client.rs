@@ -117,9 +117,6 @@ impl Client {
         let parts = submission.parts.all();
         let is_held = self.mode != Mode::Direct
             || parts.iter().any(|part| routes.upstream_for(part.shard).is_none());
-        if let Err(error) = parts.iter().try_for_each(|part| routes.admit(part.shard, is_held)) {
-            return self.reject(Submission::rejected(Err(error)));
-        }
         if is_held {
             let weight = submission.saved.as_ref().map_or(0, SavedRequest::weight);
             self.held_bytes += weight;

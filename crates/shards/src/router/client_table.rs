@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_api::shards::ShardId;
 
 use super::client::{Client, discard};
@@ -18,11 +17,6 @@ use super::routes::{Routes, Upstream, UpstreamId};
 /// A request batch that reaches this size is sent immediately, instead of at the end of the event
 /// loop iteration.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
-/// The memory budget for unanswered requests, shared by all shards. It is half of the node's limit,
-/// because the router also keeps a copy of each request. When the budget is exhausted, a shard that
-/// uses less than its equal share still accepts requests, so that one stalled shard cannot block
-/// the others.
-pub(super) const QUEUED_BYTES_SHARED: usize = PENDING_BYTES_MAX / 2;
 
 pub(super) struct ClientTable {
     pub(super) routes: Routes,
@@ -140,7 +134,6 @@ impl ClientTable {
     /// Schedules a recheck for every client with held requests, which sends those requests or times
     /// them out.
     pub(super) fn recheck_held_requests(&mut self) {
-        self.routes.release_usage();
         if self.routes.held_bytes > 0 {
             self.with_all(|client, _| client.mode.schedule_recheck());
         }
@@ -246,7 +239,6 @@ impl ClientTable {
         events.shrink_to(EVENTS_CAPACITY);
         self.events = events;
         self.routes.rounds.report_responses(&*self.routes.env.clock);
-        self.routes.release_usage();
         if (is_member_closed || has_retired) && self.routes.upstream_for(shard) == Some(id) {
             self.retire_upstream(shard);
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::buffers::{Account, Charge};
 use quorate_api::delivery::Recipient;
-use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{
@@ -65,6 +65,8 @@ pub(super) enum BoxedRequest {
     Transact(FullScope, Transaction),
     /// Ends the session's blocked command as if the command had timed out.
     CutShort,
+    /// Cancels the session's commands that wait for admission.
+    Withdraw,
     /// Identifies the client of the following blocking command. `None` only after decoding, until
     /// the member's end of the link substitutes a proxy for the remote client.
     Recipient(Option<Arc<dyn Recipient>>),
@@ -158,8 +160,8 @@ pub(super) struct Exchange {
     /// The estimated size of the requests that the member has dequeued but not yet answered.
     pub(super) unanswered_bytes: AtomicUsize,
     /// The size of the large responses and invalidations that clients have not read yet. The
-    /// exchanges of all shards share this counter.
-    pub(super) unread_bytes: Arc<AtomicUsize>,
+    /// exchanges of all shards share this account.
+    pub(super) unread_bytes: Account,
     /// Set if the member is local: a log index that covers all responses that any router of this
     /// node has received from the shard.
     pub(super) answered_up_to: OnceLock<Arc<AtomicU64>>,
@@ -192,7 +194,7 @@ pub(super) struct State {
 }
 
 impl Exchange {
-    pub(super) fn new(unread_bytes: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(unread_bytes: Account) -> Self {
         Self {
             state: Mutex::default(),
             queued_bytes: AtomicUsize::new(0),
@@ -214,17 +216,9 @@ impl Exchange {
         self.answered_up_to.get().is_some_and(|index| applied >= index.load(Ordering::Relaxed))
     }
 
-    /// Fails if a read response of size `bytes` would exceed the node's memory limit for unread
-    /// responses. If nothing is unread, any size passes, so that the protocol front-end is the one
-    /// to reject a single oversized response.
+    /// Fails if the node has no memory for a read response of size `bytes`.
     pub(super) fn check_space(&self, bytes: usize) -> Result<(), Error> {
-        let unread = self.unread_bytes.load(Ordering::Relaxed);
-        if unread == 0 || unread + bytes <= UNREAD_BYTES_MAX {
-            return Ok(());
-        }
-        let reason = "answers that clients have not taken fill the memory which this node has for \
-                      them";
-        Err(Error::Overloaded { reason: reason.into() })
+        self.unread_bytes.pool().check_reply(0, bytes)
     }
 
     /// Runs `change` on the locked state, releases the lock, and then wakes the waker that `change`
@@ -312,7 +306,7 @@ pub(super) struct Signal {
     /// reference would form a cycle, and leak an exchange that closes with queued events.
     exchange: Weak<Exchange>,
     /// The count of unread bytes across all sessions, shared with [`Exchange::unread_bytes`].
-    node_unread_bytes: Arc<AtomicUsize>,
+    node_unread_bytes: Account,
     unread_bytes: AtomicUsize,
     /// The relay has stopped sending to this session, and must be woken when the client reads.
     is_paused: AtomicBool,
@@ -323,7 +317,7 @@ impl Signal {
         Arc::new(Self {
             index,
             exchange: Arc::downgrade(exchange),
-            node_unread_bytes: Arc::clone(&exchange.unread_bytes),
+            node_unread_bytes: exchange.unread_bytes.clone(),
             unread_bytes: AtomicUsize::new(0),
             is_paused: AtomicBool::new(false),
         })
@@ -347,8 +341,8 @@ impl Signal {
     /// is dropped.
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.unread_bytes.fetch_add(bytes, Ordering::SeqCst);
-        self.node_unread_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Reservation { signal: Arc::clone(self), bytes, is_read: false, counts_for_node: true }
+        let charge = Some(Box::new(self.node_unread_bytes.charge(bytes)));
+        Reservation { signal: Arc::clone(self), bytes, is_read: false, charge }
     }
 
     /// Counts `bytes` as unread until the returned reservation is dropped. The drop also appends
@@ -387,16 +381,14 @@ pub(super) struct Reservation {
     /// The response belongs to a read, so the client's node may replace the response with an error
     /// if the node is at its memory limit.
     pub(super) is_read: bool,
-    counts_for_node: bool,
+    charge: Option<Box<Charge>>,
 }
 
 impl Reservation {
     /// Stops counting the bytes against this node's memory limit. The bytes still count against
     /// their session's limit.
     pub(super) fn release_node_budget(&mut self) {
-        if std::mem::take(&mut self.counts_for_node) {
-            self.signal.node_unread_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        }
+        self.charge = None;
     }
 }
 
@@ -426,7 +418,7 @@ mod tests {
 
     #[test]
     fn a_release_does_not_depend_on_a_relay_that_it_cannot_wake() {
-        let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
+        let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
         let woken = Arc::new(Woken::default());
         sleeping.lock().relay_waker = Some(Waker::from(Arc::clone(&woken)));
         let exchanges = [&sleeping, &starting].map(|it| (Some(ShardId(1)), Arc::clone(it)));

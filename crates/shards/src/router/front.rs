@@ -6,9 +6,9 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use quorate_api::buffers::Account;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
@@ -152,7 +152,7 @@ impl ShardAccess for MainThread {
         });
     }
 
-    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
         let (sender, link) = oneshot::channel();
         self.run(move |host| {
             let machine = host.machine.clone();

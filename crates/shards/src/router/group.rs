@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::buffers::Pool;
 use quorate_api::functions::Running;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::ScopedSession;
@@ -35,6 +36,7 @@ pub(super) trait RootServices {
 /// A local member of a Raft group. [`Node`] implements this trait, and tests use a fake.
 pub(super) trait Group: RootServices {
     fn open_scoped(&self) -> Box<dyn ScopedSession>;
+    fn buffers(&self) -> Pool;
     fn report(&self) -> Report;
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
@@ -46,6 +48,10 @@ pub(super) trait Group: RootServices {
 impl Group for Node {
     fn open_scoped(&self) -> Box<dyn ScopedSession> {
         Self::open_scoped(self)
+    }
+
+    fn buffers(&self) -> Pool {
+        Self::buffers(self)
     }
 
     fn report(&self) -> Report {

@@ -409,6 +409,7 @@ impl Relay {
             (BoxedRequest::Call(scope, call), _) => client.submit(scope, call.as_call()),
             (BoxedRequest::Transact(scope, transaction), _) => client.transact(scope, transaction),
             (BoxedRequest::CutShort, _) => client.session.cut_short(),
+            (BoxedRequest::Withdraw, _) => client.session.withdraw(),
             (BoxedRequest::Recipient(recipient), _) => {
                 recipient.into_iter().for_each(|it| client.session.set_recipient(it));
             }

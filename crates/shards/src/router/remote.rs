@@ -22,9 +22,9 @@ mod router_end;
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use quorate_api::Error;
+use quorate_api::buffers::Account;
 use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_env::Env;
@@ -46,7 +46,7 @@ pub(super) async fn connect(
     env: &Env,
     machine: &Machine,
     shard: ShardId,
-    unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: Account,
 ) -> Result<Arc<Exchange>, Error> {
     let connection = machine.connect(shard, None).await?;
     Ok(link_starter(machine, shard, unread_bytes)(env, connection))
@@ -56,7 +56,7 @@ pub(super) async fn connect(
 pub(super) async fn connect_for_front(
     machine: &Machine,
     shard: ShardId,
-    unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: Account,
 ) -> Result<impl FnOnce(&Env) -> Arc<Exchange> + Send + use<>, Error> {
     let attach = machine.connect(shard, None).await?.detach();
     let start = link_starter(machine, shard, unread_bytes);
@@ -67,7 +67,7 @@ pub(super) async fn connect_for_front(
 fn link_starter(
     machine: &Machine,
     shard: ShardId,
-    unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: Account,
 ) -> impl FnOnce(&Env, Connection) -> Arc<Exchange> + Send + use<> {
     let worker = Arc::clone(&machine.connections().worker);
     let answered_up_to = machine.connections().answered_up_to(shard);
@@ -82,8 +82,8 @@ fn link_starter(
 /// Serves the requests of another node's router on the thread of the shard member `node`. When the
 /// connection ends, its sessions are closed and their blocked commands are cancelled.
 pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: Terms) {
-    let Terms { worker, unsent_bytes, mut leaving, retirement } = terms;
-    let exchange = Arc::new(Exchange::new(unsent_bytes));
+    let Terms { worker, mut leaving, retirement } = terms;
+    let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange));
     let relay = relay.with_memory_share(node.share()).with_retirement(retirement);
     let member_end = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));

@@ -1,5 +1,5 @@
-//! The routing table: selects the upstream (the channel to a shard member) for each request,
-//! batches the requests of each upstream, and limits their memory usage.
+//! The routing table: selects the upstream (the channel to a shard member) for each request, and
+//! batches the requests of each upstream.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,8 +13,7 @@ use quorate_api::{Call, Consistency, Error, OwnedCall, Span};
 use quorate_env::{Env, Mono};
 use tokio::sync::watch;
 
-use super::budget::{REPORT_BYTES, Usage};
-use super::client_table::{BATCH_BYTES, QUEUED_BYTES_SHARED};
+use super::client_table::BATCH_BYTES;
 use super::exchange::{
     Batch, BoxedRequest, Exchange, Gathered, Request, SessionId, weight_of, weight_of_transaction,
 };
@@ -48,14 +47,6 @@ pub(super) struct Upstream {
 }
 
 impl Upstream {
-    /// Returns the estimated size of all unanswered requests on this upstream, sent or not.
-    #[inline]
-    fn queued_bytes(&self) -> usize {
-        let Exchange { queued_bytes, unanswered_bytes, .. } = &*self.exchange;
-        let sent = queued_bytes.load(Ordering::Relaxed) + unanswered_bytes.load(Ordering::Relaxed);
-        self.batch.weight + sent
-    }
-
     fn flush(&mut self) {
         if self.batch.requests.is_empty() {
             return;
@@ -122,9 +113,6 @@ pub(super) struct Routes {
     /// The upstreams whose batches have not been sent yet.
     unflushed: Vec<UpstreamId>,
     pub(super) rounds: WriteRounds,
-    /// An upper bound on the size of the unanswered requests of all upstreams. The exact sum is
-    /// computed only when this bound has grown by [`REPORT_BYTES`] or reaches the memory limit.
-    queued_bytes_bound: usize,
     /// The estimated size of all requests that wait in the router to be sent or retried.
     pub(super) held_bytes: usize,
     /// How long a request may wait in the router before it fails.
@@ -135,7 +123,6 @@ pub(super) struct Routes {
     /// `None` on a front thread, whose clients track no keys.
     tracked_keys_max: Option<usize>,
     pub(super) node_wide: NodeWide,
-    usage: Usage,
     pub(super) buffer_pool: BufferPool,
     /// Wakes the tasks that connect to shards, so that they retry without waiting for their
     /// backoff.
@@ -165,10 +152,8 @@ impl Routes {
             upstreams: Vec::new(),
             unflushed: Vec::new(),
             rounds: WriteRounds::new(Arc::clone(&node_wide.rounds)),
-            queued_bytes_bound: 0,
             held_bytes: 0,
             tracked_keys_max: None,
-            usage: Usage::new(Arc::clone(&node_wide.queued)),
             node_wide,
             root_route: Route::default(),
             buffer_pool: BufferPool::default(),
@@ -225,51 +210,6 @@ impl Routes {
             && part.side != Side::Both
             && !(matches!(part.target, PartScope::Shard(_))
                 && self.layout.child_of(part.shard).is_some())
-    }
-
-    /// Fails with `Overloaded` if the memory limits do not allow another request for `shard`.
-    /// `is_held` means that the request would wait in the router instead of being sent immediately.
-    #[inline]
-    pub(super) fn admit(&mut self, shard: ShardId, is_held: bool) -> Result<(), Error> {
-        let bytes = self.queued_bytes_bound + self.held_bytes;
-        if bytes < self.usage.reported + REPORT_BYTES
-            && bytes + self.usage.of_other_routers() < QUEUED_BYTES_SHARED
-        {
-            return Ok(());
-        }
-        self.admit_by_exact_usage(shard, is_held)
-    }
-
-    /// Computes the exact size of the unanswered requests, and reports it to the other routers.
-    fn report_usage(&mut self) {
-        self.queued_bytes_bound = self.upstreams.iter().flatten().map(Upstream::queued_bytes).sum();
-        self.usage.report(self.queued_bytes_bound + self.held_bytes);
-    }
-
-    /// Lets the other routers use the memory of requests that have been answered.
-    #[inline]
-    pub(super) fn release_usage(&mut self) {
-        if self.usage.reported > 0 {
-            self.report_usage();
-        }
-    }
-
-    #[inline(never)]
-    fn admit_by_exact_usage(&mut self, shard: ShardId, is_held: bool) -> Result<(), Error> {
-        self.report_usage();
-        let total = self.queued_bytes_bound + self.held_bytes + self.usage.of_other_routers();
-        let router_share = QUEUED_BYTES_SHARED / self.usage.routers();
-        let shard_bytes = self.current(shard).map_or(0, Upstream::queued_bytes);
-        let is_within_share = shard_bytes.saturating_mul(self.routes.len()) < router_share
-            && !(is_held && self.held_bytes >= router_share);
-        if total < QUEUED_BYTES_SHARED || is_within_share {
-            return Ok(());
-        }
-        let reason = format!(
-            "too many commands wait for {}; retry later with fewer concurrent commands",
-            shard.name()
-        );
-        Err(Error::Overloaded { reason: reason.into() })
     }
 
     /// Returns an error if a request that has waited for `shard` since `since` has timed out. If
@@ -382,8 +322,6 @@ impl Routes {
         upstream.batch.requests.push((id, request));
         swap_sets(&mut upstream.batch.requests);
         upstream.batch.weight += REQUEST_BYTES + weight;
-        self.queued_bytes_bound =
-            (self.queued_bytes_bound + REQUEST_BYTES + weight).min(usize::MAX / 2);
         if upstream.batch.weight >= BATCH_BYTES {
             upstream.flush();
             self.rounds.on_full_batch();

@@ -338,6 +338,13 @@ impl Session for RoutedSession {
         self.recipient = Some(recipient);
     }
 
+    fn withdraw(&mut self) {
+        match &mut self.direct {
+            Some(root) => root.withdraw(),
+            None => self.with(|client, routes| client.sessions.withdraw(routes)),
+        }
+    }
+
     fn cut_short(&mut self) {
         let Some(root) = &mut self.direct else { return self.with(Client::cut_short) };
         if let Some(saved) = &mut self.blocking

@@ -2,9 +2,9 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use quorate_api::Error;
+use quorate_api::buffers::Account;
 use quorate_api::shards::ShardId;
 use quorate_env::Env;
 use quorate_node::shards::Layout;
@@ -36,7 +36,7 @@ pub(super) trait ShardAccess {
     /// Starts a relay task that submits the requests in `exchange` to the local member of `shard`.
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>);
     /// Connects to a member of `shard` on another node.
-    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting;
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting;
 }
 
 pub(super) struct Host {
@@ -73,7 +73,7 @@ impl ShardAccess for Host {
         }
     }
 
-    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
         let env = self.env.clone();
         let machine = self.machine.clone();
         Box::pin(async move { remote::connect(&env, &machine, shard, unread_bytes).await })

@@ -4,18 +4,17 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_api::Error;
+use quorate_api::buffers::Account;
 use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_env::Env;
 use tokio::sync::watch;
 
-use super::budget::Total;
 use super::client_table::ClientTable;
 use super::exchange::Exchange;
 use super::group::{Group, RootServices};
@@ -42,8 +41,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 pub(super) struct NodeWide {
     pub(super) scripts: SharedScripts,
     pub(super) rounds: Arc<Mutex<Rounds>>,
-    pub(super) queued: Arc<Total>,
-    unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: Account,
 }
 
 pub(super) struct Shared {
@@ -61,12 +59,14 @@ pub(super) struct Shared {
     /// Set permanently once startup is complete: the root group has loaded, and either the router
     /// is connected to every shard or all local members have loaded their data.
     is_ready: Cell<bool>,
-    unread_bytes: Arc<AtomicUsize>,
+    unread_bytes: Account,
 }
 
 impl Shared {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
-        let mut routes = Routes::new(env, Rc::<dyn Group>::clone(&root), NodeWide::default());
+        let unread_bytes = root.buffers().internal_account(bytes::Bytes::new());
+        let node_wide = NodeWide { unread_bytes, ..NodeWide::default() };
+        let mut routes = Routes::new(env, Rc::<dyn Group>::clone(&root), node_wide);
         routes.root_route.upstream = Some(ROOT_UPSTREAM);
         Self::with_routes(routes, Some(root))
     }
@@ -79,7 +79,7 @@ impl Shared {
         Rc::new(Self {
             env: routes.env.clone(),
             root,
-            unread_bytes: Arc::clone(&routes.node_wide.unread_bytes),
+            unread_bytes: routes.node_wide.unread_bytes.clone(),
             table: RefCell::new(ClientTable::new(routes)),
             state_sync: SharedStateSync::default(),
             shards: watch::Sender::new(0),
@@ -243,7 +243,7 @@ impl Shared {
         table: &mut ClientTable,
         shard: ShardId,
     ) {
-        let exchange = Arc::new(Exchange::new(Arc::clone(&self.unread_bytes)));
+        let exchange = Arc::new(Exchange::new(self.unread_bytes.clone()));
         machine.relay(shard, Arc::clone(&exchange));
         self.add_upstream(table, shard, exchange, true);
     }
@@ -298,7 +298,7 @@ async fn connect(weak: Weak<Shared>, shard: ShardId) {
             return;
         }
         let (needed_for, since_opened) = shared.connection_ages(shard);
-        let unread_bytes = Arc::clone(&shared.unread_bytes);
+        let unread_bytes = shared.unread_bytes.clone();
         let mut reconnect = shared.table.borrow().routes.reconnect.subscribe();
         let mut backoff = shared.env.clock.sleep((needed_for / 4).clamp(BACKOFF_MIN, BACKOFF_MAX));
         drop(shared);

@@ -7,14 +7,11 @@ mod namespaces;
 mod random;
 mod world;
 
-use std::sync::atomic::Ordering;
-
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_MAX};
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedCall, Reply, Session};
 
 use self::world::World;
-use super::client_table::QUEUED_BYTES_SHARED;
 
 const MIB: usize = 1024 * 1024;
 
@@ -27,32 +24,6 @@ fn call(line: &str) -> OwnedCall {
 }
 
 #[test]
-fn commands_for_a_member_that_stands_still_are_limited_and_other_shards_go_on() {
-    let mut world = World::new(1, 3);
-    let mut flooding = world.open();
-    let mut other = world.open();
-    let set = call(&format!("SET {OF_LAST} {}", "v".repeat(MIB)));
-    let admitted = QUEUED_BYTES_SHARED / MIB;
-    for number in 0..=admitted {
-        flooding.session.submit(set.as_call());
-        // Deliver the first half of the commands to the member without executing them. They must
-        // still count against the limit.
-        while number == admitted / 2 && world.run_task() {}
-    }
-    other.session.submit(call(&format!("SET {OF_FIRST} 1")).as_call());
-    other.session.submit(call(&format!("DEL {OF_FIRST} {OF_LAST}")).as_call());
-    other.session.submit(call(&format!("EXISTS {OF_FIRST}")).as_call());
-    let answers = world.answers(&mut flooding);
-    assert!(answers[..admitted].iter().all(|answer| *answer == Ok(Reply::Ok)));
-    assert!(matches!(answers[admitted..], [Err(Error::Overloaded { .. })]));
-    let answers = world.answers(&mut other);
-    assert!(matches!(
-        answers[..],
-        [Ok(Reply::Ok), Err(Error::Overloaded { .. }), Ok(Reply::Int(1))]
-    ));
-}
-
-#[test]
 fn answers_that_a_client_does_not_take_stay_with_the_member() {
     let mut world = World::new(1, 3);
     let mut slow = world.open();
@@ -60,7 +31,7 @@ fn answers_that_a_client_does_not_take_stay_with_the_member() {
     (0..100).for_each(|_| slow.session.submit(call("GET k").as_call()));
     world.settle();
     assert_eq!(
-        world.machine.relay_handles.borrow()[0].exchange.unread_bytes.load(Ordering::Relaxed),
+        world.machine.relay_handles.borrow()[0].exchange.unread_bytes.bytes(),
         OUTPUT_BYTES_PAUSE
     );
     assert!(world.answers(&mut slow).iter().filter(|answer| answer.is_ok()).count() == 101);

@@ -4,8 +4,10 @@
 //! cache.
 
 use std::rc::{Rc, Weak};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_api::limits::BUFFER_POOL_BYTES_MIN;
 use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::{Error, OwnedArgs};
 
@@ -61,9 +63,18 @@ impl Client {
     }
 }
 
-fn admit_all(shared: &Shared) -> Result<(), Error> {
-    let routes = &mut shared.table.borrow_mut().routes;
-    routes.shards().try_for_each(|shard| routes.admit(shard, false))
+/// Fails if a stalled member has a long queue. Requests for tracking have no response, so the
+/// front-end's limit on unanswered commands does not bound them.
+fn check_queues(shared: &Shared) -> Result<(), Error> {
+    let routes = &shared.table.borrow().routes;
+    for upstream in routes.shards().filter_map(|shard| routes.current(shard)) {
+        if upstream.exchange.queued_bytes.load(Ordering::Relaxed) > BUFFER_POOL_BYTES_MIN {
+            let shard = upstream.shard.name();
+            let reason = format!("too many requests wait for {shard}; enable tracking later");
+            return Err(Error::Overloaded { reason: reason.into() });
+        }
+    }
+    Ok(())
 }
 
 impl RoutedTracker {
@@ -75,7 +86,7 @@ impl RoutedTracker {
         queue: Weak<Invalidations>,
         root: Box<dyn Tracker>,
     ) -> Result<Self, Error> {
-        admit_all(shared)?;
+        check_queues(shared)?;
         let tracking =
             Tracking { queue: Weak::clone(&queue), prefixes: Vec::new(), hears_own_writes: true };
         shared.table.borrow_mut().with(id, |client, routes| {
@@ -125,7 +136,7 @@ impl Tracker for RoutedTracker {
     }
 
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
-        admit_all(&self.shared)?;
+        check_queues(&self.shared)?;
         self.root.add_prefixes(prefixes)?;
         self.change(
             |tracking| {

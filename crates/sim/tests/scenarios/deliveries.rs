@@ -143,7 +143,11 @@ fn text(frame: &Frame) -> String {
 }
 
 /// Runs a client of `node` on a host of its own.
-fn start<F: Future + 'static>(sim: &mut Sim, node: u64, client: impl FnOnce(Env, String) -> F) {
+pub(crate) fn start<F: Future + 'static>(
+    sim: &mut Sim,
+    node: u64,
+    client: impl FnOnce(Env, String) -> F,
+) {
     let addr = sim.cluster.addresses()[usize::try_from(node - 1).unwrap()].clone();
     let host = sim.world.add_host("a client of queues");
     sim.world.start(host, move |env| -> Task {

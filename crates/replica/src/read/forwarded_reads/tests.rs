@@ -30,7 +30,6 @@ fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
         Some(passed.part)
     });
     assert_eq!(order.collect::<Vec<_>>(), [[0, 1], [1, 0], [2, 1], [0, 2], [1, 1], [2, 2], [1, 2]]);
-    assert_eq!(reads.bytes(), 0);
 }
 
 #[test]

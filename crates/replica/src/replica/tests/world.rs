@@ -140,6 +140,8 @@ fn settings() -> Settings {
         patience: Duration::from_secs(3),
         busy_reply_threshold: Duration::from_secs(5),
         txn_limits: quorate_api::versioned::TxnLimits::DEFAULT,
+        buffers: quorate_api::buffers::Pool::default(),
+        ledger: quorate_api::load::Ledger::default(),
     }
 }
 

@@ -16,7 +16,7 @@ use quorate_keyspace::Keyspace;
 use super::{Batch, Forwarded, Lost, Proposed, SPARE_BYTES_MAX, Sent, Side, Taken, lay};
 use crate::apply::machine::Owner;
 use crate::entry::{self, Work};
-use crate::session::{Scale, Waiter};
+use crate::session::Waiter;
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::group_commit::GroupCommit;
 use crate::write::origins::Origins;
@@ -58,9 +58,6 @@ pub(crate) struct Writes {
     pub(crate) needs_trial: bool,
     next_forward: u64,
     next_place: u64,
-    pending_bytes: usize,
-    /// Counts held commands, which share the limit of pending writes.
-    pub(crate) held: Scale,
     spare: Vec<Vec<u8>>,
     pub(crate) group_commit: GroupCommit,
     /// When each member last sent a message of Raft.
@@ -74,19 +71,14 @@ pub(crate) struct Writes {
     pub(crate) origins: Origins,
 }
 
-/// The most bytes of writes that may wait on a node. The limit applies separately to its own
-/// clients' writes and to those that members have forwarded.
-fn pending_bytes_max(max_memory_bytes: u64) -> usize {
+/// The most bytes of forwarded writes that may wait on a leader. Each member's window normally
+/// keeps it far below this limit, but members of version 0.5.0 have no window.
+fn inbound_bytes_max(max_memory_bytes: u64) -> usize {
     let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
     share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
 }
 
 impl Writes {
-    /// True when no more may be taken in, by a node that has `max_memory_bytes` for its data.
-    pub(crate) fn is_full(&self, max_memory_bytes: u64) -> bool {
-        self.pending_bytes + self.held.bytes() > pending_bytes_max(max_memory_bytes)
-    }
-
     pub(crate) fn has_open(&self) -> bool {
         !self.open.is_empty()
     }
@@ -181,9 +173,7 @@ impl Writes {
             self.open.push_back(Batch { parts, place, since: now(), ..Batch::default() });
         }
         let Some(batch) = self.open.back_mut() else { return };
-        let before = batch.parts.len();
         batch.push(commands, waiter, encode);
-        self.pending_bytes += batch.parts.len() - before;
     }
 
     /// True when a read may be placed after the last write that came in.
@@ -241,9 +231,7 @@ impl Writes {
 
     /// The oldest batch that was not sent anywhere.
     pub(crate) fn pop(&mut self) -> Option<Batch> {
-        let batch = self.open.pop_front()?;
-        self.pending_bytes -= batch.parts.len();
-        Some(batch)
+        self.open.pop_front()
     }
 
     /// The oldest unsent batch, for the leader. A batch with many scripts is split.
@@ -260,9 +248,7 @@ impl Writes {
     pub(crate) fn take_growing(&mut self) -> Vec<Lost> {
         let mut lost = Vec::new();
         for batch in &mut self.open {
-            let before = batch.parts.len();
             lost.extend(batch.take_growing());
-            self.pending_bytes -= before - batch.parts.len();
         }
         self.open.retain(|batch| !batch.waiters.is_empty());
         lost
@@ -283,7 +269,6 @@ impl Writes {
     pub(crate) fn put_back(&mut self, mut batch: Batch, number: u64) {
         debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
         batch.sent_as = number;
-        self.pending_bytes += batch.parts.len();
         let later = |other: &Batch| other.place > batch.place;
         let at = self.open.iter().position(later).unwrap_or(self.open.len());
         self.open.insert(at, batch);
@@ -293,14 +278,13 @@ impl Writes {
         );
     }
 
-    /// Notes a batch as sent; it counts as pending until it is answered.
+    /// Notes a batch as sent.
     pub(crate) fn insert_sent(&mut self, number: u64, sent: Sent) {
         debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
         debug_assert!(
             !self.any_sent(|other| other.term != sent.term),
             "it would overtake a batch that may come back from an earlier leader"
         );
-        self.pending_bytes += sent.batch.parts.len();
         self.sent.insert(number, sent);
     }
 
@@ -334,9 +318,7 @@ impl Writes {
     /// The batch, or the rest of one, that begins with the write `number`.
     pub(crate) fn remove_sent(&mut self, number: u64) -> Option<Sent> {
         self.split_sent(number);
-        let sent = self.sent.remove(&number)?;
-        self.pending_bytes -= sent.batch.parts.len();
-        Some(sent)
+        self.sent.remove(&number)
     }
 
     /// All sent batches for which `fits` holds, with their numbers.
@@ -344,9 +326,7 @@ impl Writes {
         &mut self,
         mut fits: impl FnMut(&mut Sent) -> bool,
     ) -> Vec<(u64, Sent)> {
-        let taken: Vec<_> = self.sent.extract_if(.., |_, sent| fits(sent)).collect();
-        self.pending_bytes -= taken.iter().map(|(_, sent)| sent.batch.parts.len()).sum::<usize>();
-        taken
+        self.sent.extract_if(.., |_, sent| fits(sent)).collect()
     }
 
     /// Takes the batches that were sent before `applied` but not applied. The leader keeps their
@@ -381,7 +361,7 @@ impl Writes {
 
     /// True when no more may be taken in from members.
     pub(crate) fn inbound_is_full(&self, max_memory_bytes: u64) -> bool {
-        self.inbound_bytes > pending_bytes_max(max_memory_bytes)
+        self.inbound_bytes > inbound_bytes_max(max_memory_bytes)
     }
 
     /// Everything members have sent that is not proposed.

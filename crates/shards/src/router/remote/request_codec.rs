@@ -40,6 +40,7 @@ const TRACK_PREFIXES: u8 = 9;
 const HEAR_OWN_WRITES: u8 = 10;
 const END_TRACKING: u8 = 11;
 const RECIPIENT: u8 = 12;
+const WITHDRAW: u8 = 13;
 
 #[derive(Debug)]
 pub(super) enum RouterMessage {
@@ -175,6 +176,7 @@ fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
             put_option(out, idempotency.as_ref(), put_idempotency);
         }
         BoxedRequest::CutShort => out.push(CUT_SHORT),
+        BoxedRequest::Withdraw => out.push(WITHDRAW),
         BoxedRequest::Recipient(_) => out.push(RECIPIENT),
         BoxedRequest::Close => out.push(CLOSE),
         BoxedRequest::BeginTracking => out.push(BEGIN_TRACKING),
@@ -214,6 +216,7 @@ fn read_boxed(reader: &mut Reader, tag: u8) -> Result<BoxedRequest, DecodeError>
             BoxedRequest::Transact(scope, Transaction { watches, calls, idempotency })
         }
         CUT_SHORT => BoxedRequest::CutShort,
+        WITHDRAW => BoxedRequest::Withdraw,
         RECIPIENT => BoxedRequest::Recipient(None),
         CLOSE => BoxedRequest::Close,
         BEGIN_TRACKING => BoxedRequest::BeginTracking,

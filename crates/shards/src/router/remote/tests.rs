@@ -11,8 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::{Actor, Audit, AuditStats, Outcome, Record, Sender, Sink, Subject};
+use quorate_api::buffers::{Account, Pool};
 use quorate_api::functions::Running;
-use quorate_api::limits::{UNREAD_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::scope::Scope;
 use quorate_api::{
     Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Span, Transaction, Watch,
@@ -110,7 +111,7 @@ impl Link {
         };
         let [near, far] =
             [near, far].map(|it| Connection::new(&env, it.unwrap(), BEAT, LARGEST_MESSAGE_BYTES));
-        let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Arc::default())));
+        let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
         let applied_index = Arc::default();
         let near = RouterEnd::new(
             Pump::new(&env, near, Arc::default()),
@@ -257,6 +258,7 @@ fn every_boxed_request() -> Batch {
             Transaction { watches, calls: vec![set], idempotency },
         ),
         BoxedRequest::CutShort,
+        BoxedRequest::Withdraw,
         BoxedRequest::BeginTracking,
         BoxedRequest::TrackKeys(OwnedArgs::new(["a", "b"])),
         BoxedRequest::TrackPrefixes(vec![Bytes::new(), "p".into()]),
@@ -413,8 +415,7 @@ fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
         reservation.is_read = is_read;
         Response { reservation: Some(reservation), ..Ok(value.clone()).into() }
     };
-    let unread =
-        |link: &Link| [&link.router, &link.relay].map(|it| it.unread_bytes.load(Ordering::Relaxed));
+    let unread = |link: &Link| [&link.router, &link.relay].map(|it| it.unread_bytes.bytes());
     let response = link.answer(large(true));
     link.advance(9);
     assert_eq!((unread(&link), signal.has_space(5000)), ([5000, 0], false));
@@ -424,8 +425,11 @@ fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
     assert_eq!((unread(&link), signal.has_space(1)), ([0, 0], true));
     assert_eq!(link.relay.lock().woken, [ID.index]);
 
-    link.router.unread_bytes.store(UNREAD_BYTES_MAX, Ordering::Relaxed);
-    assert!(matches!(link.answer(large(true)).answer, Err(Error::Overloaded { .. })));
+    let _others = link.router.unread_bytes.charge(link.router.unread_bytes.pool().ceiling());
+    let mut reservation = signal.reserve(200 << 20);
+    reservation.is_read = true;
+    let huge = Response { reservation: Some(reservation), ..Ok(value.clone()).into() };
+    assert_eq!(link.answer(huge).answer, Err(Pool::overloaded()));
     assert!(signal.has_space(1));
     assert_eq!(link.answer(large(false)).answer, Ok(value.clone()), "a write has happened");
 }
@@ -487,13 +491,13 @@ fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
 #[test]
 fn a_link_that_breaks_frees_the_answers_that_wait_at_either_end() {
     let mut link = Link::new();
-    let counts = [&link.router, &link.relay].map(|it| Arc::clone(&it.unread_bytes));
+    let counts = [&link.router, &link.relay].map(|it| it.unread_bytes.clone());
     let (signal, value) = (Signal::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
     let large = || Response { reservation: Some(signal.reserve(5000)), ..Ok(value.clone()).into() };
     let arrived = link.answer(large());
     link.router.lock().events.push((ID, Event::Answer(arrived)));
     link.relay.lock().events.push((ID, Event::Answer(large())));
-    let counted = || counts.each_ref().map(|it| it.load(Ordering::Relaxed));
+    let counted = || counts.each_ref().map(Account::bytes);
     assert_eq!(counted(), [5000, 5000]);
     drop(link);
     assert_eq!(counted(), [0, 0]);
@@ -509,7 +513,7 @@ fn what_a_member_sends_away_at_its_shutdown_is_repeated_elsewhere() {
 fn a_link_ends_when_the_router_drops_it() {
     let mut link = Link::new();
     link.advance(9);
-    link.router = Arc::new(Exchange::new(Arc::default()));
+    link.router = Arc::new(Exchange::new(Account::default()));
     link.settle();
     assert!(link.tasks.is_empty());
 }

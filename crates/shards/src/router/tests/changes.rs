@@ -11,7 +11,7 @@ use quorate_api::{Consistency, Error, OwnedCall, Reply, Session, Transaction, Wa
 
 use super::members::REQUEST_TIMEOUT;
 use super::world::{Client, Location, World};
-use super::{MIB, QUEUED_BYTES_SHARED, call};
+use super::{MIB, call};
 
 const ONE: ShardId = ShardId::FIRST;
 
@@ -200,22 +200,20 @@ fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
 }
 
 #[test]
-fn what_is_held_is_limited_and_other_shards_go_on() {
+fn requests_for_an_unavailable_shard_wait_while_other_shards_serve() {
     let mut world = World::new(1, 3);
     let mut flooding = world.open();
     let mut other = world.open();
     world.machine.put(ShardId(3), Location::Unavailable);
     world.settle();
     let set = call(&format!("SET a {}", "v".repeat(MIB)));
-    let admitted = QUEUED_BYTES_SHARED / MIB;
-    (0..=admitted).for_each(|_| flooding.session.submit(set.as_call()));
+    (0..8).for_each(|_| flooding.session.submit(set.as_call()));
     send(&mut other, &["SET b 1"]);
     assert_eq!(world.answers(&mut other), [Ok(Reply::Ok)]);
     world.machine.put(ShardId(3), Location::Local);
     world.run_for(100);
     let answers = world.answers(&mut flooding);
-    assert!(answers[..admitted].iter().all(|answer| *answer == Ok(Reply::Ok)));
-    assert!(matches!(answers[admitted..], [Err(Error::Overloaded { .. })]));
+    assert_eq!(answers, vec![Ok(Reply::Ok); 8]);
 }
 
 #[test]

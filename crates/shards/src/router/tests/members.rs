@@ -286,6 +286,10 @@ impl Group for Member {
         let acl_version = AclVersion::TRUSTED;
         Box::new(MemberSession { cluster, state, scope: None, acl_version })
     }
+    fn buffers(&self) -> quorate_api::buffers::Pool {
+        quorate_api::buffers::Pool::with_limit(quorate_api::limits::BUFFER_POOL_BYTES_MIN)
+    }
+
     fn report(&self) -> Report {
         Report::default()
     }

@@ -322,7 +322,7 @@ fn check_final_state(world: &World, models: &[(u64, Data)]) {
         let upstream = table.routes.current(shard).unwrap();
         assert_eq!(upstream.is_local, world.machine.location(shard) == Location::Local);
         assert_eq!(upstream.exchange.queued_bytes.load(Ordering::Relaxed), 0);
-        assert_eq!(upstream.exchange.unread_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(upstream.exchange.unread_bytes.bytes(), 0);
         assert_eq!(upstream.unanswered, 0);
     }
 }

@@ -5,10 +5,11 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use quorate_api::buffers::Account;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_api::versioned::first;
 use quorate_api::{Answer, Error, Session};
@@ -170,7 +171,7 @@ impl ShardAccess for Machine {
             is_broken,
         });
     }
-    fn connect(&self, shard: ShardId, unread_bytes: Arc<AtomicUsize>) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
         self.attempts.set(self.attempts.get() + 1);
         let exchange = (self.location(shard) == Location::Remote)
             .then(|| Arc::new(Exchange::new(unread_bytes)));

@@ -81,27 +81,6 @@ fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
     assert!(writes.take_in(forwarded((5 << 32) + 1)), "the member has restarted");
 }
 
-#[test]
-fn bytes_on_their_way_count_until_they_are_answered() {
-    let mut writes = Writes::default();
-    push(&mut writes, &vec![0; PENDING_BYTES_MAX + 1]);
-    assert!(writes.is_full(u64::MAX));
-    let batch = writes.pop().unwrap();
-    writes.insert_sent(
-        1,
-        Sent {
-            leader: NodeId(2),
-            term: Term(1),
-            batch,
-            since: Mono::default(),
-            has_timed_out: false,
-        },
-    );
-    assert!(writes.is_full(u64::MAX));
-    assert!(writes.remove_sent(1).is_some());
-    assert!(!writes.is_full(u64::MAX));
-}
-
 fn place(writes: &mut Writes, side: Side, part: &[u8]) {
     let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
     writes.place(side, waiter, part, None);
@@ -233,7 +212,12 @@ fn push_pair(writes: &mut Writes, write: &[&str], read: &str) {
     let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
-    pipeline.hold(HeldCommand { kind, number, part, load: Scale::default().put(1) });
+    pipeline.hold(HeldCommand {
+        kind,
+        number,
+        part,
+        demand: crate::admission::demand::Demand::default(),
+    });
     let (waiter, part) = pipeline.release(writes.takes_reads(), &Views::default()).unwrap();
     writes.place(Side::Behind, waiter, &part, None);
 }
@@ -290,7 +274,7 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
         Some(taken.forwarded().next().map_or(0, |(_, number)| number))
     });
     assert_eq!(Vec::from_iter(entries), [0, 10, 0, 50, 11, 12, 13]);
-    assert_eq!((writes.inbound_bytes, writes.pending_bytes), (0, 0));
+    assert_eq!(writes.inbound_bytes, 0);
 }
 
 #[test]
@@ -338,7 +322,7 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     let placed = writes.placed_in(NodeId(1), Index(9), Term(1));
     assert_eq!(placed[0].0, Owner::Origin { node: NodeId(1), forward: first + 1 });
     assert_eq!(counts(writes.take_applied(first + 1, 2, Mono::default())), Some((2, 4)));
-    assert_eq!((writes.sent.len(), writes.pending_bytes), (0, 0));
+    assert_eq!(writes.sent.len(), 0);
 }
 
 #[test]

@@ -1,0 +1,152 @@
+//! Decides when a client's write may enter a batch (`docs/design/overload.md`).
+//!
+//! The [`Window`] limits the [cost](demand) of the writes that are admitted but not yet answered.
+//! While the window is full, a write stays among its session's held commands, and the session waits
+//! for its [turn](turns). Later commands of the session wait behind that write, so admission never
+//! reorders a session's commands. The front-end stops reading from a connection with too many
+//! unanswered commands, and TCP then slows the client down.
+
+pub(crate) mod demand;
+mod fair_queue;
+mod sizing;
+mod turns;
+pub(crate) mod window;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::Error;
+use quorate_api::acl::{AclVersion, DEFAULT_USER};
+use quorate_api::load::Load;
+
+use self::sizing::Sizing;
+pub(crate) use self::turns::Flow;
+use self::turns::Turns;
+use self::window::Window;
+use crate::local::Local;
+use crate::replica::Replica;
+use crate::session::Pipeline;
+
+/// A turn admits a session's writes until their cost reaches this amount.
+const TURN_COST: u64 = 16 * 1024;
+
+/// An ACL user whose sessions use this replica.
+#[derive(Debug)]
+pub(crate) struct User {
+    pub(crate) name: Bytes,
+    /// The cost of the user's writes that have completed since the last tick.
+    pub(crate) cost: Cell<u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Admission {
+    pub(crate) window: Rc<Window>,
+    sizing: Sizing,
+    turns: Turns,
+    users: BTreeMap<Bytes, Rc<User>>,
+}
+
+impl Admission {
+    /// Returns the user that has the permissions `acl_version`.
+    pub(crate) fn user(&mut self, on: &Local, acl_version: AclVersion) -> Rc<User> {
+        let known = on.keyspace().users().of_acl_version(acl_version);
+        let name = known.map_or(Bytes::from_static(DEFAULT_USER), |known| known.name.clone());
+        let new = |name: &Bytes| Rc::new(User { name: name.clone(), cost: Cell::new(0) });
+        Rc::clone(self.users.entry(name).or_insert_with_key(new))
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.turns.is_empty()
+    }
+
+    /// Fails the commands of all waiting sessions. None of those commands has had any effect.
+    pub(crate) fn refuse_all(&mut self, error: &Error) {
+        for pipeline in self.turns.take_all() {
+            pipeline.leave_queue();
+            pipeline.forget_held(error);
+        }
+        self.window.set_contended(false);
+    }
+
+    /// Reports each user's load to the node's ledger, and lets unused capacity expire.
+    pub(crate) fn on_tick(&mut self, on: &Local) {
+        let now = on.now();
+        self.sizing.on_tick(&self.window, now);
+        self.users.retain(|name, user| {
+            let is_waiting = self.turns.has_user(name);
+            let waited = if is_waiting { on.settings.pace.tick } else { Duration::ZERO };
+            let load = Load { cost: user.cost.take(), waited };
+            if load != Load::default() {
+                on.settings.ledger.record(name, load, now.0);
+            }
+            Rc::strong_count(user) > 1
+        });
+    }
+}
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        self.refuse_all(&crate::availability::shutting_down());
+    }
+}
+
+impl Replica {
+    /// Queues a session for a turn if only the window keeps its next write from starting.
+    pub(crate) fn await_turn(&mut self, pipeline: &Pipeline) {
+        if let Some((flow, cost)) = pipeline.join_queue(&self.reads.views) {
+            self.admission.turns.push(flow, cost, pipeline.clone());
+            self.admission.window.set_contended(true);
+        }
+    }
+
+    /// Adapts the window, and fills it with waiting writes. Returns whether any session had a turn.
+    #[inline]
+    pub(crate) fn admit_waiting(&mut self) -> bool {
+        let Admission { window, sizing, turns, .. } = &mut self.admission;
+        sizing.observe(window, || self.local.now());
+        let has_turns = !turns.is_empty() && window.has_space();
+        if has_turns {
+            self.give_turns();
+        }
+        has_turns
+    }
+
+    #[inline(never)]
+    fn give_turns(&mut self) {
+        let now = self.now();
+        while self.admission.window.has_space()
+            && let Some((flow, pipeline)) = self.admission.turns.begin(now)
+        {
+            let before = self.admission.window.admitted();
+            pipeline.set_credit(TURN_COST);
+            self.release_writes(&pipeline);
+            pipeline.set_credit(0);
+            let served = self.admission.window.admitted() - before;
+            let next_cost = pipeline.next_write_cost(&self.reads.views);
+            if next_cost.is_none() {
+                pipeline.leave_queue();
+            }
+            self.admission.turns.end(&flow, served, next_cost.map(|cost| (cost, pipeline)));
+        }
+        self.admission.window.set_contended(!self.admission.turns.is_empty());
+    }
+
+    /// Implements [`quorate_api::Session::withdraw`].
+    pub fn withdraw(&mut self, pipeline: &Pipeline) {
+        let Some(flow) = pipeline.leave_queue() else { return };
+        self.admission.turns.withdraw(&flow, pipeline, self.local.now());
+        self.admission.window.set_contended(!self.admission.turns.is_empty());
+        pipeline.forget_held(&Error::not_applied(
+            "the client stopped sending while this command was waiting for its turn on a busy \
+             node; keep the connection open until the reply arrives",
+        ));
+    }
+
+    /// Returns the cost of the clients' writes that are admitted but not yet answered.
+    pub fn admitted_cost(&self) -> u64 {
+        self.admission.window.outstanding()
+    }
+}

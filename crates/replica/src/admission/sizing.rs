@@ -1,0 +1,163 @@
+//! Adapts the size of the window, so that a full window adds about [`QUEUE_TIME`] to a write.
+//!
+//! Each *round* measures how long the window's current content takes to complete. That time
+//! reflects the disks, the network and the execution, so no resource needs a signal of its own.
+
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+use super::window::{SIZE_MIN, Window};
+
+/// The time that admitted writes should spend in queues, beyond the latency of an idle group.
+const QUEUE_TIME: Duration = Duration::from_millis(50);
+const SIZE_MAX: u64 = 32 * 1024 * 1024;
+/// A round justifies a window of at most this multiple of its own cost.
+const GROWTH_MAX: u64 = 4;
+/// A size that no round has confirmed for this long is halved, because the group may have slowed.
+const DECAY_INTERVAL: Duration = Duration::from_secs(1);
+/// Limits how much one stalled round can raise the idle latency.
+const LATENCY_STEP_MAX: Duration = Duration::from_millis(25);
+/// After this many congested rounds, the window drains once to measure the idle latency again.
+/// Under a sustained load, no other round would reveal that the latency has fallen.
+const REMEASURE_ROUNDS: u32 = 40;
+
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    began: Mono,
+    /// The round ends when the window's completed cost reaches this value.
+    end: u64,
+    cost: u64,
+    /// The window held so little that the round's duration is the latency of an idle group.
+    is_uncongested: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Sizing {
+    round: Option<Round>,
+    /// The window's admitted cost at the previous call of [`Sizing::observe`].
+    admitted: u64,
+    idle_latency: Option<Duration>,
+    /// The largest size that a round has justified since `decayed_at`.
+    confirmed: u64,
+    decayed_at: Mono,
+    /// The number of rounds since the last uncongested round.
+    congested_rounds: u32,
+    /// The size to restore after the current remeasurement.
+    size_after_draining: Option<u64>,
+}
+
+impl Sizing {
+    /// Ends or begins a round. Must be called soon after writes are admitted or answered.
+    #[inline]
+    pub(super) fn observe(&mut self, window: &Window, now: impl Fn() -> Mono) {
+        if let Some(round) = self.round.take_if(|round| window.completed.get() >= round.end)
+            && !window.has_failure.get()
+        {
+            self.resize(window, round, now().since(round.began));
+        }
+        // A round begins only with a new write, because older writes have a head start.
+        let has_new = std::mem::replace(&mut self.admitted, window.admitted()) != self.admitted;
+        if has_new && self.round.is_none() && window.occupied() > 0 {
+            let cost = window.occupied();
+            let is_uncongested = cost <= SIZE_MIN + window.last_cost.get();
+            if self.size_after_draining.is_some() && !is_uncongested {
+                return;
+            }
+            self.round = Some(Round { began: now(), end: self.admitted, cost, is_uncongested });
+            window.has_failure.set(false);
+        }
+    }
+
+    fn resize(&mut self, window: &Window, round: Round, took: Duration) {
+        let latency = self.idle_latency.get_or_insert(took.min(QUEUE_TIME));
+        // Only an uncongested round may raise the estimate. Otherwise the window's own queue would
+        // justify an ever larger window.
+        match took.checked_sub(*latency) {
+            None => *latency = took,
+            Some(excess) if round.is_uncongested => *latency += (excess / 4).min(LATENCY_STEP_MAX),
+            Some(_) => {}
+        }
+        let target = *latency + QUEUE_TIME;
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
+        let justified = round.cost.saturating_mul(micros(target)) / micros(took);
+        let justified = justified.min(GROWTH_MAX * round.cost);
+        let least = if took <= target { window.size.get() } else { window.size.get() / 2 };
+        window.size.set(justified.max(least).clamp(SIZE_MIN, SIZE_MAX));
+        self.confirmed = self.confirmed.max(justified);
+        self.congested_rounds = if round.is_uncongested { 0 } else { self.congested_rounds + 1 };
+        if let Some(size) = self.size_after_draining.take() {
+            window.size.set(size);
+        } else if self.congested_rounds >= REMEASURE_ROUNDS && target > QUEUE_TIME * 3 / 2 {
+            self.size_after_draining = Some(window.size.replace(SIZE_MIN));
+            self.congested_rounds = 0;
+        }
+    }
+
+    pub(super) fn on_tick(&mut self, window: &Window, now: Mono) {
+        if now.since(self.decayed_at) >= DECAY_INTERVAL {
+            self.decayed_at = now;
+            let confirmed = std::mem::take(&mut self.confirmed);
+            window.size.update(|size| confirmed.clamp(size / 2, size).max(SIZE_MIN));
+            window.estimates.borrow_mut().distrust_newcomers();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+    use crate::admission::demand::Demand;
+    use crate::admission::window::{Applicant, Permit};
+
+    /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
+    /// time to commit each.
+    #[derive(Default)]
+    struct Model {
+        window: Window,
+        sizing: Sizing,
+        now_us: u64,
+        busy_until_us: u64,
+        in_flight: VecDeque<(u64, Permit)>,
+    }
+
+    impl Model {
+        /// Returns the throughput in MB/s, and the longest latency in milliseconds.
+        fn run(&mut self, seconds: u64, mb_per_second: u64, latency_ms: u64) -> (u64, u64) {
+            let before = self.window.completed.get();
+            let mut longest_us = 0;
+            for _ in 0..1000 * seconds {
+                self.now_us += 1000;
+                while let Some((_, permit)) = self.in_flight.pop_front_if(|it| it.0 <= self.now_us)
+                {
+                    self.window.release(permit, Some(Duration::ZERO));
+                }
+                let demand = Demand { cost: 20_000, ..Demand::default() };
+                while let Some(permit) = self.window.admit(demand, Applicant::Writing) {
+                    self.busy_until_us =
+                        self.busy_until_us.max(self.now_us) + 20_000 / mb_per_second;
+                    let done_us = self.busy_until_us + 1000 * latency_ms;
+                    longest_us = longest_us.max(done_us - self.now_us);
+                    self.in_flight.push_back((done_us, permit));
+                }
+                let now = Mono(Duration::from_micros(self.now_us));
+                self.sizing.observe(&self.window, || now);
+                self.sizing.on_tick(&self.window, now);
+            }
+            ((self.window.completed.get() - before) / seconds / 1_000_000, longest_us / 1000)
+        }
+    }
+
+    #[test]
+    fn the_window_follows_changes_of_speed_and_distance_without_building_a_queue() {
+        let mut model = Model::default();
+        for (rate, latency_ms) in [(200, 1), (20, 10), (50, 200), (10, 5)] {
+            model.run(15, rate, latency_ms);
+            let (achieved, longest_ms) = model.run(30, rate, latency_ms);
+            assert!(achieved >= rate * 9 / 10, "{achieved} of {rate} MB/s at {latency_ms} ms");
+            assert!(longest_ms <= latency_ms + 110, "{longest_ms} ms instead of {latency_ms} ms");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Decides which waiting session is admitted next: first fairly among users, then among that user's
+//! connections, and then in rotation among the concurrent requests of that connection.
+//!
+//! While a user's clients time out and leave, most of that user's turns go to the newest request.
+//! In arrival order, every request would start just before its client gives up.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_env::Mono;
+
+use super::fair_queue::FairQueue;
+use crate::session::Pipeline;
+
+/// How long after a withdrawal a user's newest requests go first.
+const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
+/// During that time, one in this many turns still follows the fair order, so that nobody starves.
+const FAIR_TURN_INTERVAL: u32 = 4;
+
+/// The queue in which a session waits.
+#[derive(Clone, Debug)]
+pub(crate) struct Flow {
+    pub(crate) user: Bytes,
+    /// A hash of the client's address. HTTP and library requests all have the value 0.
+    pub(crate) connection: u64,
+}
+
+#[derive(Default)]
+struct UserQueue {
+    /// The sessions of each connection, each with the cost of its next write.
+    connections: FairQueue<u64, VecDeque<(u64, Pipeline)>>,
+    newest_first_until: Mono,
+    turns: u32,
+}
+
+#[derive(Default)]
+pub(super) struct Turns(FairQueue<Bytes, UserQueue>);
+
+impl Turns {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn has_user(&self, user: &Bytes) -> bool {
+        self.0.contains(user)
+    }
+
+    /// Queues a session whose next write has `cost`.
+    pub(super) fn push(&mut self, flow: Flow, cost: u64, pipeline: Pipeline) {
+        let user = self.0.get_or_insert(flow.user, cost);
+        user.connections.get_or_insert(flow.connection, cost).push_back((cost, pipeline));
+    }
+
+    /// Removes the session whose turn it is. [`Turns::end`] must follow.
+    pub(super) fn begin(&mut self, now: Mono) -> Option<(Flow, Pipeline)> {
+        let name = self.0.first()?;
+        let user = self.0.get_mut(&name)?;
+        user.turns = user.turns.wrapping_add(1);
+        let prefers_newest =
+            now < user.newest_first_until && !user.turns.is_multiple_of(FAIR_TURN_INTERVAL);
+        let newest = user.connections.newest().filter(|_| prefers_newest);
+        let connection = newest.or_else(|| user.connections.first())?;
+        let sessions = user.connections.get_mut(&connection)?;
+        let next = if prefers_newest { sessions.pop_back() } else { sessions.pop_front() };
+        let (_, pipeline) = next.expect("a connection without sessions leaves the queue");
+        Some((Flow { user: name, connection }, pipeline))
+    }
+
+    /// Charges `flow` for a turn that has admitted `served`. `again` is the session and the cost of
+    /// its next write, if the session needs another turn.
+    pub(super) fn end(&mut self, flow: &Flow, served: u64, again: Option<(u64, Pipeline)>) {
+        let Some(user) = self.0.get_mut(&flow.user) else { return };
+        let Some(sessions) = user.connections.get_mut(&flow.connection) else { return };
+        sessions.extend(again);
+        let next_cost = sessions.front().map_or(served, |(cost, _)| *cost);
+        user.connections.charge(&flow.connection, served, next_cost);
+        self.0.charge(&flow.user, served, next_cost);
+        self.remove_if_empty(flow);
+    }
+
+    /// Removes a session whose client has left.
+    pub(super) fn withdraw(&mut self, flow: &Flow, pipeline: &Pipeline, now: Mono) {
+        let Some(user) = self.0.get_mut(&flow.user) else { return };
+        user.newest_first_until = now + NEWEST_FIRST_TIME;
+        if let Some(sessions) = user.connections.get_mut(&flow.connection)
+            && let Some(at) = sessions.iter().position(|(_, other)| other.is_same(pipeline))
+        {
+            sessions.remove(at);
+        }
+        self.remove_if_empty(flow);
+    }
+
+    fn remove_if_empty(&mut self, flow: &Flow) {
+        let Some(user) = self.0.get_mut(&flow.user) else { return };
+        if user.connections.get_mut(&flow.connection).is_some_and(|sessions| sessions.is_empty()) {
+            user.connections.remove(&flow.connection);
+        }
+        if user.connections.is_empty() {
+            self.0.remove(&flow.user);
+        }
+    }
+
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Pipeline> + use<> {
+        let users = std::mem::take(&mut self.0).into_values();
+        users.flat_map(|user| user.connections.into_values()).flatten().map(|(_, it)| it)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flow(user: &'static str, connection: u64) -> Flow {
+        Flow { user: user.into(), connection }
+    }
+
+    /// Returns the connections that get the next `count` turns.
+    fn serve(turns: &mut Turns, count: usize, is_endless: bool) -> Vec<u64> {
+        let turn = |_| {
+            let (flow, pipeline) = turns.begin(Mono::default()).unwrap();
+            turns.end(&flow, 1000, is_endless.then_some((1000, pipeline)));
+            flow.connection
+        };
+        (0..count).map(turn).collect()
+    }
+
+    #[test]
+    fn more_connections_or_concurrent_requests_do_not_give_a_client_more_turns() {
+        let mut turns = Turns::default();
+        (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, Pipeline::default()));
+        turns.push(flow("noisy", 2), 1000, Pipeline::default());
+        turns.push(flow("shop", 3), 1000, Pipeline::default());
+        let served = serve(&mut turns, 400, true);
+        let count = |connection| served.iter().filter(|it| **it == connection).count();
+        assert_eq!([1, 2, 3].map(count), [100, 100, 200]);
+    }
+
+    #[test]
+    fn once_a_client_has_given_up_three_of_four_turns_go_to_the_newest_request() {
+        let mut turns = Turns::default();
+        let impatient = Pipeline::default();
+        turns.push(flow("u", 0), 1000, impatient.clone());
+        (1..=8).for_each(|number| turns.push(flow("u", number), 1000, Pipeline::default()));
+        turns.withdraw(&flow("u", 0), &impatient, Mono::default());
+        assert_eq!(serve(&mut turns, 8, false), [8, 7, 6, 1, 5, 4, 3, 2]);
+        assert!(turns.is_empty());
+    }
+}

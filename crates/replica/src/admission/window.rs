@@ -1,0 +1,154 @@
+//! Counts the cost of the writes that are admitted but not yet answered. The replica and its
+//! sessions share the window, so that every path that answers a write also releases its cost.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use quorate_consensus::planted::{self, Planted};
+
+use super::demand::{Demand, Estimates, cost_of_time};
+
+/// The smallest window, which an idle replica has.
+pub(super) const SIZE_MIN: u64 = 256 * 1024;
+/// A write of at most this cost is *light* if its session has no other unanswered write.
+const LIGHT_COST_MAX: u32 = 4 * 1024;
+/// The total cost of the light writes that may bypass a full window.
+const LIGHT_TOTAL_MAX: u64 = 64 * 1024;
+
+/// The part of the window that one admitted write occupies.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Permit {
+    /// The cost of the write's size.
+    base_cost: u32,
+    /// The cost including the estimated execution time. 0 if the write occupies nothing.
+    cost: u32,
+    signature: u32,
+    has_bypassed: bool,
+}
+
+impl Permit {
+    #[inline]
+    pub(crate) fn cost(self) -> u64 {
+        self.cost.into()
+    }
+}
+
+/// The state of a session that asks for a permit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Applicant {
+    /// The session has no unanswered write.
+    Idle,
+    Writing,
+    /// The session has waited, and it is now its turn.
+    OnTurn,
+}
+
+#[derive(Debug)]
+pub(crate) struct Window {
+    pub(super) size: Cell<u64>,
+    /// The total cost of all writes that have entered the window.
+    admitted: Cell<u64>,
+    /// The total cost of all writes that have left the window.
+    pub(super) completed: Cell<u64>,
+    /// The cost of the last admitted write.
+    pub(super) last_cost: Cell<u64>,
+    /// A write has failed, so the current measurement says nothing about the group's speed.
+    pub(super) has_failure: Cell<bool>,
+    /// The cost of the unanswered writes that have bypassed the window.
+    bypassed: Cell<u64>,
+    /// Sessions wait for a turn, so no other session may take free space.
+    is_contended: Cell<bool>,
+    pub(super) estimates: RefCell<Estimates>,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            size: Cell::new(SIZE_MIN),
+            admitted: Cell::new(0),
+            completed: Cell::new(0),
+            last_cost: Cell::new(0),
+            has_failure: Cell::new(false),
+            bypassed: Cell::new(0),
+            is_contended: Cell::new(false),
+            estimates: RefCell::default(),
+        }
+    }
+}
+
+impl Window {
+    #[inline]
+    pub(super) fn admitted(&self) -> u64 {
+        self.admitted.get()
+    }
+
+    #[inline]
+    pub(super) fn occupied(&self) -> u64 {
+        self.admitted.get() - self.completed.get()
+    }
+
+    pub(super) fn outstanding(&self) -> u64 {
+        self.occupied() + self.bypassed.get()
+    }
+
+    /// Any free space admits a write of any size.
+    #[inline]
+    pub(super) fn has_space(&self) -> bool {
+        self.occupied() < self.size.get()
+    }
+
+    pub(super) fn set_contended(&self, is_contended: bool) {
+        self.is_contended.set(is_contended);
+    }
+
+    /// Returns the cost of a write including its estimated execution time.
+    #[inline]
+    pub(crate) fn cost_of(&self, demand: Demand) -> u32 {
+        if demand.signature == 0 {
+            return demand.cost;
+        }
+        demand.cost.saturating_add(self.estimates.borrow().get(demand, self.size.get()))
+    }
+
+    /// Admits a write, or returns `None` if the write's session must wait for a turn.
+    #[inline]
+    pub(crate) fn admit(&self, demand: Demand, applicant: Applicant) -> Option<Permit> {
+        let cost = self.cost_of(demand);
+        let signature = demand.signature;
+        let permit = Permit { base_cost: demand.cost, cost, signature, has_bypassed: false };
+        if self.has_space() && (!self.is_contended.get() || applicant == Applicant::OnTurn) {
+            self.admitted.update(|admitted| admitted + permit.cost());
+            self.last_cost.set(permit.cost());
+            return Some(permit);
+        }
+        let is_light = cost <= LIGHT_COST_MAX && self.bypassed.get() < LIGHT_TOTAL_MAX;
+        if cost == 0 || (applicant == Applicant::Idle && (is_light || demand.is_urgent)) {
+            self.bypassed.update(|bypassed| bypassed + permit.cost());
+            return Some(Permit { has_bypassed: true, ..permit });
+        }
+        None
+    }
+
+    /// Releases the permit of an answered write, and returns the write's actual cost.
+    /// `execution_time` is `None` if the write has failed.
+    #[inline]
+    pub(crate) fn release(&self, permit: Permit, execution_time: Option<Duration>) -> u64 {
+        if execution_time.is_none() && planted::is(Planted::PermitLeaksAtElection) {
+            return 0;
+        }
+        if permit.has_bypassed {
+            self.bypassed.update(|bypassed| bypassed - permit.cost());
+        } else {
+            self.completed.update(|completed| completed + permit.cost());
+        }
+        let Some(time) = execution_time else {
+            self.has_failure.set(true);
+            return 0;
+        };
+        let execution_cost = if time.is_zero() { 0 } else { cost_of_time(time) };
+        if permit.signature != 0 {
+            self.estimates.borrow_mut().record(permit.signature, execution_cost);
+        }
+        u64::from(permit.base_cost) + u64::from(execution_cost)
+    }
+}

@@ -1,0 +1,130 @@
+//! A client session's side of [admission](crate::admission): acquiring and releasing the permits of
+//! its writes, and its membership in the queue for turns.
+
+use std::rc::Rc;
+
+use quorate_api::Answer;
+use quorate_api::acl::AclVersion;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{CommandKind, Pipeline, State, TAKEN_ALONG_MAX, Views, Waiter};
+use crate::admission::demand::Demand;
+use crate::admission::window::{Applicant, Permit, Window};
+use crate::admission::{Flow, User};
+
+#[derive(Debug, Default)]
+pub(super) struct Permits {
+    /// `None` for the node's own sessions, whose writes never wait.
+    window: Option<Rc<Window>>,
+    pub(super) user: Option<Rc<User>>,
+    /// The permissions from which `user` was derived.
+    identified_as: Option<AclVersion>,
+    /// Set while the session waits for a turn, and during the turn.
+    queued_in: Option<Flow>,
+    /// The cost that the current turn may still admit.
+    credit: u64,
+}
+
+impl Permits {
+    pub(super) fn is_queued(&self) -> bool {
+        self.queued_in.is_some()
+    }
+}
+
+impl State {
+    /// Returns a permit for the session's next command, or `None` if the command must wait.
+    #[inline]
+    pub(super) fn acquire(&mut self, kind: CommandKind, demand: Demand) -> Option<Permit> {
+        let permits = &mut self.permits;
+        let (CommandKind::Write, Some(window)) = (kind, &permits.window) else {
+            return Some(Permit::default());
+        };
+        let applicant = match permits.queued_in {
+            None if self.writes == 0 => Applicant::Idle,
+            None => Applicant::Writing,
+            Some(_) if permits.credit > 0 => Applicant::OnTurn,
+            Some(_) => return None,
+        };
+        let permit = window.admit(demand, applicant)?;
+        permits.credit = permits.credit.saturating_sub(permit.cost());
+        Some(permit)
+    }
+
+    /// Releases the permit of an answered write, and charges the write's cost to the user.
+    #[inline]
+    pub(super) fn release_permit(&self, waiter: &Waiter, answer: &Answer) {
+        let Some(window) = self.permits.window.as_ref().filter(|_| waiter.permit.cost() > 0) else {
+            return;
+        };
+        let execution_time = answer.is_ok().then(|| self.executed.time_of(waiter.number));
+        let cost = window.release(waiter.permit, execution_time);
+        if let Some(user) = &self.permits.user {
+            user.cost.update(|sum| sum + cost);
+        }
+    }
+
+    /// Returns the position of the first held write, if the order of commands allows that write to
+    /// start now, together with the held reads before it.
+    pub(super) fn next_write(&self, views: &Views) -> Option<usize> {
+        if self.reads > 0 || self.is_staging {
+            return None;
+        }
+        let mut leading = self.held.iter().take(TAKEN_ALONG_MAX + 1);
+        let at = leading.position(|held| !held.kind.is_placeable())?;
+        let wide = self.held.iter().take(at).filter(|held| held.kind.is_wide()).count();
+        (self.held.get(at)?.kind == CommandKind::Write && views.has_space_for(wide)).then_some(at)
+    }
+}
+
+impl Pipeline {
+    /// Subjects the session's writes to `window`.
+    pub(crate) fn set_window(&self, window: Rc<Window>) {
+        self.0.borrow_mut().permits.window = Some(window);
+    }
+
+    /// Calls `find` for the session's user if the session's permissions have changed.
+    #[inline]
+    pub(crate) fn identify(&self, acl_version: AclVersion, find: impl FnOnce() -> Rc<User>) {
+        let permits = &mut self.0.borrow_mut().permits;
+        if permits.identified_as.replace(acl_version) != Some(acl_version) {
+            permits.user = Some(find());
+        }
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(crate) fn is_next_held_a_write(&self) -> bool {
+        self.0.borrow().held.front().is_some_and(|held| held.kind == CommandKind::Write)
+    }
+
+    /// Returns the cost of the held write that needs only a permit in order to start.
+    pub(crate) fn next_write_cost(&self, views: &Views) -> Option<u64> {
+        let state = self.0.borrow();
+        let write = state.held.get(state.next_write(views)?)?;
+        Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
+    }
+
+    /// Marks the session as queued, and returns its flow and the cost of its next write. Returns
+    /// `None` if the session is already queued or needs no turn.
+    pub(crate) fn join_queue(&self, views: &Views) -> Option<(Flow, u64)> {
+        if self.0.borrow().permits.is_queued() {
+            return None;
+        }
+        let cost = self.next_write_cost(views)?;
+        let connection = self.current_sender().map_or(0, |it| xxh3_64(it.actor.addr.as_bytes()));
+        let permits = &mut self.0.borrow_mut().permits;
+        let user = permits.user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
+        Some((permits.queued_in.insert(Flow { user, connection }).clone(), cost))
+    }
+
+    /// Marks the session as not queued, and returns the flow in which the session has waited.
+    pub(crate) fn leave_queue(&self) -> Option<Flow> {
+        self.0.borrow_mut().permits.queued_in.take()
+    }
+
+    pub(crate) fn set_credit(&self, cost: u64) {
+        self.0.borrow_mut().permits.credit = cost;
+    }
+}

@@ -1,0 +1,166 @@
+//! Charges a connection's buffers to the node's [pool](quorate_api::buffers), and decides when the
+//! connection must pause.
+//!
+//! Small amounts are not recorded, so ordinary traffic never touches the state that threads share.
+
+use std::collections::VecDeque;
+use std::task::{Context, Poll, ready};
+
+use quorate_api::buffers::{Account, Charge, Pool};
+use quorate_api::limits::{
+    BUFFER_POOL_BYTES_MAX, PIPELINE_BYTES_MAX, UNREAD_BYTES_EASY, UNREAD_BYTES_FREE,
+};
+
+/// Submitted commands are recorded in groups of at least this size.
+const GROUP_BYTES: usize = UNREAD_BYTES_FREE / 2;
+/// The approximate memory that the node needs for a submitted command, besides its arguments.
+const COMMAND_OVERHEAD_BYTES: usize = 192;
+
+pub(crate) struct Buffers {
+    charge: Charge,
+    /// The memory reserved for commands that are not submitted yet, and for watched keys.
+    unsubmitted: usize,
+    /// The total size of `groups`.
+    submitted: usize,
+    /// The unanswered commands: the number of the last command of each group, and the group's size.
+    groups: VecDeque<(u64, usize)>,
+    /// The size of the commands since the last group.
+    open_group: usize,
+    /// How many copies of a submitted command the node holds.
+    copies: usize,
+    unsent: usize,
+    /// The connection is above its share of a tight pool. The flag is cleared only between turns,
+    /// so that another thread cannot end a pause that the connection's task relies on.
+    is_above_share: bool,
+    /// The connection has waited for memory in this turn.
+    has_waited: bool,
+}
+
+impl Buffers {
+    pub(crate) fn new(pool: &Pool) -> Self {
+        Self {
+            charge: pool.account().charge(0),
+            unsubmitted: 0,
+            submitted: 0,
+            groups: VecDeque::new(),
+            open_group: 0,
+            copies: 1,
+            unsent: 0,
+            is_above_share: false,
+            has_waited: false,
+        }
+    }
+
+    pub(crate) fn account(&self) -> &Account {
+        self.charge.account()
+    }
+
+    /// Returns whether the connection holds or awaits any of the pool's memory.
+    #[inline]
+    pub(crate) fn is_charged(&self) -> bool {
+        self.charge.bytes() > 0 || self.charge.is_waiting()
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.charge.is_waiting()
+    }
+
+    #[inline]
+    pub(crate) fn is_above_share(&self) -> bool {
+        self.is_above_share
+    }
+
+    /// Returns whether a client that reads slowly should be paused rather than buffered.
+    pub(crate) fn is_pool_busy(&self) -> bool {
+        let pool = self.account().pool();
+        pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY)
+    }
+
+    /// Returns whether some submitted commands must be answered before another is executed.
+    #[inline]
+    pub(crate) fn has_too_much_submitted(&self) -> bool {
+        self.submitted > 0 && (self.is_above_share || self.submitted >= PIPELINE_BYTES_MAX)
+    }
+
+    /// Records the size of the session's command `number`. A router keeps a second copy.
+    #[inline]
+    pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, is_routed: bool) {
+        self.open_group += bytes + COMMAND_OVERHEAD_BYTES;
+        if self.open_group >= GROUP_BYTES {
+            self.copies = 1 + usize::from(is_routed);
+            self.submitted += self.open_group;
+            self.groups.push_back((number, std::mem::take(&mut self.open_group)));
+            self.update();
+        }
+    }
+
+    /// Releases the commands up to and including the command `number`.
+    #[inline]
+    pub(crate) fn on_answered(&mut self, number: u64) {
+        if self.submitted > 0 {
+            while let Some((_, bytes)) = self.groups.pop_front_if(|(last, _)| *last <= number) {
+                self.submitted -= bytes;
+            }
+            self.update();
+        }
+    }
+
+    #[inline]
+    pub(crate) fn set_unsent(&mut self, bytes: usize) {
+        if bytes != self.unsent {
+            self.unsent = bytes;
+            self.update();
+        }
+    }
+
+    /// Waits until the commands that are not submitted yet may occupy `bytes`.
+    #[inline]
+    pub(crate) fn poll_reserve(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+        if bytes <= UNREAD_BYTES_FREE || bytes <= self.unsubmitted {
+            return Poll::Ready(());
+        }
+        self.poll_grow(cx, rounded(bytes))
+    }
+
+    fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+        self.has_waited = true;
+        let total = self.total() - self.unsubmitted + bytes;
+        ready!(self.charge.poll_grow(cx, total));
+        self.unsubmitted = bytes;
+        self.update();
+        Poll::Ready(())
+    }
+
+    #[inline]
+    pub(crate) fn begin_turn(&mut self) {
+        if self.is_above_share {
+            self.is_above_share = false;
+            self.update();
+        }
+    }
+
+    /// Releases the reserved memory beyond the `unsubmitted` bytes that the connection still needs.
+    pub(crate) fn end_turn(&mut self, unsubmitted: usize) {
+        if !std::mem::take(&mut self.has_waited) {
+            self.charge.stop_waiting();
+        }
+        self.unsubmitted = self.unsubmitted.min(rounded(unsubmitted));
+        self.update();
+    }
+
+    fn total(&self) -> usize {
+        self.unsubmitted + self.copies * self.submitted + self.unsent
+    }
+
+    #[inline(never)]
+    fn update(&mut self) {
+        self.charge.set(self.total());
+        self.is_above_share =
+            self.is_above_share || self.charge.is_overdrawn() || self.account().must_pause();
+    }
+}
+
+/// Rounds a reservation up, so that a growing command rarely has to ask the pool.
+fn rounded(bytes: usize) -> usize {
+    if bytes <= UNREAD_BYTES_FREE { 0 } else { bytes.next_multiple_of(GROUP_BYTES) }
+}

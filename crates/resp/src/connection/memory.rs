@@ -1,0 +1,104 @@
+//! Reserves memory before a connection reads from its socket, and closes a connection that the
+//! node's pool has evicted.
+
+use std::task::{Context, Poll, ready};
+
+use quorate_api::buffers::Pool;
+
+use super::{Budget, Connection, TURN_BYTES_MAX};
+
+/// The maximum input behind a blocked command. The end of a connection arrives after all its data,
+/// and an element must not be popped for a client that has gone. With more input, the command
+/// returns as if it had timed out.
+const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The maximum input of a client that has used up its memory for replies and reads nothing.
+const UNEXECUTED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+impl Connection {
+    /// Makes space for the next read. Returns false if the connection must not read now.
+    #[inline]
+    pub(super) fn prepare_read(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.session.waits_for_element() {
+            // Nothing reveals that an HTTP client has gone, so none may wait.
+            let may_wait =
+                !self.session.profile.is_http.get() && self.reserve_ahead(cx, WAITING_BYTES_MAX);
+            if !may_wait {
+                self.session.node.cut_short();
+            }
+            may_wait
+        } else if self.session.replies.must_read_ahead() {
+            self.reserve_ahead(cx, UNEXECUTED_BYTES_MAX)
+        } else {
+            // A large buffer would otherwise be refilled with later commands, and never be freed.
+            self.input.shrink(self.needed);
+            self.reserve(cx, self.needed)
+        }
+    }
+
+    fn reserve_ahead(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> bool {
+        self.input.size_ahead(bytes_max).is_some_and(|needed| self.reserve(cx, needed))
+    }
+
+    #[inline]
+    fn reserve(&mut self, cx: &mut Context<'_>, needed: usize) -> bool {
+        let bytes = self.input.size_for(needed) + self.session.transaction_bytes;
+        let is_granted = self.session.replies.buffers.poll_reserve(cx, bytes).is_ready();
+        if is_granted {
+            self.input.reserve(needed);
+        }
+        is_granted
+    }
+
+    /// Returns the memory of executed commands to the pool.
+    #[inline]
+    pub(super) fn release_memory(&mut self) {
+        if self.session.replies.buffers.is_charged() {
+            self.input.shrink(self.needed);
+            let bytes = self.input.size_for(self.needed) + self.session.transaction_bytes;
+            self.session.replies.buffers.end_turn(bytes);
+        }
+    }
+
+    pub(super) fn is_read_ahead_full(&self) -> bool {
+        self.input.size_ahead(UNEXECUTED_BYTES_MAX).is_none()
+    }
+
+    /// Ends the deadlock with a client that writes more than can be buffered before it reads. The
+    /// client receives the replies of the executed commands, and then an error.
+    #[cold]
+    pub(super) fn reject_further_input(&mut self) {
+        self.session.end_with(&Err(Pool::overloaded()));
+        self.session.profile.stalled.set(Some(self.server.env.clock.now()));
+    }
+
+    /// Tells the pool what the client has done in this turn, which began to write with
+    /// `unsent_before` bytes. Returns `Ready` if the pool has evicted the connection.
+    #[inline]
+    pub(super) fn poll_eviction(
+        &mut self,
+        cx: &mut Context<'_>,
+        budget: &Budget,
+        unsent_before: usize,
+    ) -> Poll<()> {
+        let replies = &self.session.replies;
+        if !replies.buffers.is_charged() {
+            return Poll::Pending;
+        }
+        let account = replies.buffers.account();
+        let written = unsent_before.saturating_sub(replies.unsent_bytes());
+        account.record_transfer(written + TURN_BYTES_MAX - budget.bytes);
+        let awaits_input = self.is_starved && self.session.is_ready() && replies.all_answered();
+        let awaits_client =
+            replies.unsent_bytes() > 0 || awaits_input || self.session.waits_for_element();
+        account.set_awaits_client(awaits_client && !replies.buffers.is_waiting());
+        ready!(account.poll_evicted(cx));
+        tracing::warn!(
+            addr = %self.session.profile.addr,
+            user = %self.session.access.name().escape_ascii(),
+            bytes = account.bytes(),
+            "closed: the client does not read its replies or finish its command, and other \
+             clients need the memory"
+        );
+        Poll::Ready(())
+    }
+}
