@@ -92,7 +92,7 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
                 must("metrics", page.contains("\nquorate_read_only 1\n"), "read_only")?;
             }
             let logged = last_logged(cluster, node, kind);
-            must("log", logged.contains("WARN") && logged.contains("To end it"), &logged)?;
+            must("log", logged.contains("WARN") && logged.contains("To clear the alarm"), &logged)?;
             let status = quorate::run(&["status", "--addr", addr]);
             // The commands between backticks get the flags of this one.
             let has_advice = text("advice").split('`').step_by(2).all(|it| status.out.contains(it));

@@ -83,7 +83,7 @@ impl ReportedAlarm {
 
 impl std::fmt::Display for ReportedAlarm {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ALARM {}: {}. To end it, {}", self.kind, self.text, self.advice)
+        write!(f, "ALARM {}: {}. To clear the alarm, {}", self.kind, self.text, self.advice)
     }
 }
 

@@ -240,7 +240,7 @@ impl Alarms {
             });
             match (log_state.update(alarm.is_some(), now), &alarm) {
                 (true, Some(Alarm { text, advice, .. })) => {
-                    tracing::warn!("alarm {}: {text}. To end it, {advice}", kind.as_str());
+                    tracing::warn!("alarm {}: {text}. To clear the alarm, {advice}", kind.as_str());
                 }
                 (true, None) => tracing::info!("alarm {} has ended", kind.as_str()),
                 (false, _) => {}
