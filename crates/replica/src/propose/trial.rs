@@ -60,8 +60,10 @@ pub(crate) struct Inputs<'a> {
     /// Set if the trial runs on the loop: the clock, and when the trial began. Scripts that take
     /// long are stopped there.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
-    /// Set if the trial runs on a lane, where its requests are timed.
-    pub(crate) lane_clock: Option<&'a dyn Clock>,
+    /// Set if the trial runs on a worker thread: the clock, and when the trial began there.
+    pub(crate) lane_since: Option<(&'a dyn Clock, Mono)>,
+    /// Set whenever a script ends, so that the event loop can time each script separately.
+    pub(crate) has_ended_script: &'a AtomicBool,
     /// Somebody has asked for the end of the script.
     pub(crate) killed: &'a AtomicBool,
     /// Nobody wants the entry any more.
@@ -141,7 +143,7 @@ pub(crate) fn make_entry(
                 user: None,
                 scope: None,
                 growth: 0,
-                stopwatch: inputs.lane_clock.map(Stopwatch::start),
+                stopwatch: inputs.lane_since.map(|(clock, _)| Stopwatch::start(clock)),
                 took: Vec::new(),
             };
             let kept = match run.run(scripts) {
@@ -427,7 +429,9 @@ impl Run<'_, '_, '_, '_> {
     fn command(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, Halted> {
         let (db, spec, args) = (command.db, command.spec, parts.args(command));
         if command.is_script() {
-            return self.with_lua(db, spec, args);
+            let outcome = self.with_lua(db, spec, args);
+            self.inputs.has_ended_script.store(true, Ordering::Relaxed);
+            return outcome;
         }
         let words: Vec<_> = args.iter_from(0).collect();
         self.calls.borrow_mut().call(db, spec, &words)

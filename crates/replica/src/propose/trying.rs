@@ -61,7 +61,10 @@ pub(crate) struct Trying {
     waiting: Option<Plan>,
     /// The end of the log when the trial began.
     last: (Index, Term),
+    /// When the current script began, to within one tick.
     since: Mono,
+    /// Set by the worker thread after each script, and cleared on each tick.
+    has_ended_script: Arc<AtomicBool>,
     told_at: Mono,
     /// Asks the lane to end one script. The lane clears it.
     killed: Arc<AtomicBool>,
@@ -143,7 +146,8 @@ impl Scripts {
         let (keyspace, catalog) = machine.keyspace_and_catalog();
         let inputs = Inputs {
             loop_since: Some((&*env.clock, env.clock.now())),
-            lane_clock: None,
+            lane_since: None,
+            has_ended_script: &AtomicBool::new(false),
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
             time_us: &self.time_us,
@@ -176,6 +180,7 @@ impl Scripts {
             waiting,
             last,
             since,
+            has_ended_script: Arc::default(),
             told_at: since,
             killed,
             is_killed: false,
@@ -187,7 +192,9 @@ impl Scripts {
     fn try_elsewhere(&mut self, on: &Local, taken: Taken, plan: Plan) {
         let count = taken.scripts();
         self.on_lane += u64::from(count > 0);
-        let Trying { number, killed, is_given_up, .. } = self.begin(on, taken, None);
+        let Trying { number, killed, is_given_up, has_ended_script, .. } =
+            self.begin(on, taken, None);
+        let has_ended_script = Arc::clone(has_ended_script);
         let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
         let time_us = self.time_us.get() + 1;
@@ -199,7 +206,8 @@ impl Scripts {
             let Plan { bytes, space, known, clients } = plan;
             let inputs = Inputs {
                 loop_since: None,
-                lane_clock: Some(&*clock),
+                lane_since: Some((&*clock, clock.now())),
+                has_ended_script: &has_ended_script,
                 killed: &asked,
                 is_given_up: &dropped,
                 time_us: &Cell::new(time_us),
@@ -260,6 +268,9 @@ impl Scripts {
     /// Tells the members whose batches wait for a slow script. Returns how long it has run.
     pub(crate) fn on_tick(&mut self, on: &Local, writes: &Writes) -> Option<Duration> {
         let (trying, now) = (self.trying.as_mut()?, on.now());
+        if trying.has_ended_script.swap(false, Ordering::Relaxed) {
+            trying.since = now;
+        }
         if now.since(trying.told_at) >= TELLING_EVERY {
             trying.told_at = now;
             for (node, number) in trying.taken.forwarded().chain(writes.waiting_inbound()) {

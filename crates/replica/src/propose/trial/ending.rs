@@ -1,5 +1,7 @@
 //! Decides where an entry ends when its trial execution can't include all submitted requests.
 
+use std::time::Duration;
+
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_api::{Reply, ReplyError};
 use quorate_consensus::NodeId;
@@ -12,6 +14,10 @@ use crate::scripts::budget::ENTRY_RECORDS;
 /// From this cluster format on, an entry may end within a forwarded batch. An older member would
 /// take the first part of its batch for the whole.
 pub(crate) const SPLIT_FORMAT: u64 = 4;
+
+/// A trial on a worker thread starts no further request after this time, because all other writes
+/// wait for the trial.
+const WORKER_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Before `SPLIT_FORMAT`: the reply to the writes that follow a refused one in its batch.
 const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was sent together with \
@@ -77,13 +83,17 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Like `mark_ending`, before the request at byte `taken` of the input. Ends the entry here if
-    /// scripts have made it large or have kept the loop for long, because that delays all clients.
+    /// scripts have made it large or have run for a long time, because that delays all clients.
     pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Break> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
         let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
-        let is_long =
-            self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS;
+        let is_long = match self.inputs.lane_since {
+            Some((clock, since)) => clock.now().since(since) >= WORKER_TIME_MAX,
+            None => {
+                self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS
+            }
+        };
         if is_large || is_long { Err(Break::Ends(ending)) } else { Ok(()) }
     }
 

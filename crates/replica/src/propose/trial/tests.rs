@@ -1,5 +1,6 @@
 //! Builds entries that contain scripts, and tests them by applying them on two replicas.
 
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use quorate_api::{Call, Consistency, OwnedArgs, OwnedCall, Transaction, Watch, command};
@@ -37,6 +38,28 @@ impl Clock for Still {
     }
 }
 
+/// A clock that advances by 10 ms whenever a trial reports the end of a script.
+#[derive(Default)]
+struct ScriptClock {
+    has_ended_script: AtomicBool,
+    ms: AtomicU64,
+}
+
+impl Clock for ScriptClock {
+    fn now(&self) -> Mono {
+        if self.has_ended_script.swap(false, Ordering::Relaxed) {
+            self.ms.fetch_add(10, Ordering::Relaxed);
+        }
+        Mono(Duration::from_millis(self.ms.load(Ordering::Relaxed)))
+    }
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+    fn sleep_until(&self, at: Mono) -> quorate_env::clock::Sleep {
+        Still.sleep_until(at)
+    }
+}
+
 /// Two replicas, and the Lua of the one that leads.
 struct Play {
     leader: State,
@@ -49,6 +72,7 @@ struct Play {
     /// How many scripts have run.
     runs: u64,
     is_given_up: AtomicBool,
+    lane_clock: Option<ScriptClock>,
     space: FreeSpace,
     known: Option<free_space::Bounds>,
 }
@@ -66,6 +90,7 @@ impl Default for Play {
             kept: None,
             format: 2,
             runs: 0,
+            lane_clock: None,
             is_given_up: AtomicBool::new(false),
             space: FreeSpace {
                 evictable: 0,
@@ -130,9 +155,14 @@ impl Play {
         input.extend_from_slice(parts);
         self.timestamp_ms += 10;
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
+        let unobserved = AtomicBool::new(false);
         let inputs = Inputs {
             loop_since: clock.map(|clock| (clock, clock.now())),
-            lane_clock: None,
+            lane_since: self.lane_clock.as_ref().map(|clock| (clock as &dyn Clock, clock.now())),
+            has_ended_script: self
+                .lane_clock
+                .as_ref()
+                .map_or(&unobserved, |it| &it.has_ended_script),
             killed,
             is_given_up: &self.is_given_up,
             time_us: &Cell::new(self.timestamp_ms * 1000),
@@ -537,4 +567,15 @@ fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
     let replies = play.play(&parts);
     assert!(matches!(&*replies, [Reply::Error(error)] if error.code == ErrorCode::Oom));
     assert_eq!(play.say(&["GETDEL", "k"]), Reply::bulk(&vec![b'v'; 60_000]));
+}
+
+#[test]
+fn an_entry_ends_after_50_ms_on_the_worker_thread_and_no_script_runs_twice() {
+    let mut play = Play { lane_clock: Some(ScriptClock::default()), ..Play::default() };
+    let mut parts = Vec::new();
+    for _ in 0..20 {
+        put(&mut parts, &["EVAL", "return redis.call('INCR', 'n')", "0"]);
+    }
+    assert_eq!(play.play(&parts), Vec::from_iter((1..=20).map(Reply::Int)));
+    assert_eq!((play.leader.keyspace().applied(), play.runs), (4, 20));
 }
