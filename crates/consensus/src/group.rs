@@ -612,6 +612,11 @@ impl Group {
         Ok(place)
     }
 
+    /// Returns the data of the entry that [`Group::propose`] has just appended, without copying.
+    pub fn last_proposal(&self) -> Option<Bytes> {
+        self.raw.raft.raft_log.unstable_entries().last().map(|entry| entry.data.clone())
+    }
+
     /// Whether this node leads and its log could take a proposal of `bytes` now. A large one may
     /// still be refused when the disk is full.
     ///

@@ -33,7 +33,7 @@ use crate::tickets::queue::ATTEMPTS_MAX;
 use crate::tickets::queue::Attempts;
 use crate::tickets::waiting::Waiting;
 use crate::write::batch::Writes;
-use crate::write::batch::{Batch, Lost, Proposed, Taken};
+use crate::write::batch::{Lost, Proposed, Retained, Taken};
 use crate::write::cleaning::indexing_step;
 use crate::write::writes::{FULL, answer_lost, refuse};
 
@@ -184,7 +184,11 @@ impl Replica {
             let mut entry = taken.encode_for_good(carried.work.cost);
             self.seal(&mut entry);
             self.tickets.queue.has_left_clients = false;
-            self.propose_taken(taken, Made { entry, bounds, ..Made::default() }, cleans);
+            self.propose_taken(
+                taken,
+                Made { entry, bounds, ..Made::default() },
+                Source::Arguments { cleans },
+            );
             return true;
         }
         let mut entry = taken.encode(carried.work.cost);
@@ -269,7 +273,11 @@ impl Replica {
                 let next = group.last().0.next();
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
                 self.seal(&mut entry);
-                self.propose_taken(Taken::default(), Made { entry, ..Made::default() }, cleans);
+                self.propose_taken(
+                    Taken::default(),
+                    Made { entry, ..Made::default() },
+                    Source::Arguments { cleans },
+                );
                 Some(true)
             }
             _ => Some(false),
@@ -284,19 +292,20 @@ impl Replica {
     }
 
     /// Proposes the sealed entry that was `made` of what was taken.
-    fn propose_taken(&mut self, taken: Taken, made: Made, cleans: bool) {
+    fn propose_taken(&mut self, taken: Taken, made: Made, source: Source) {
         assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
         let Made { entry: mut bytes, messages, bounds, .. } = made;
-        let Taken { attempts, batch: Batch { parts, waiters, placed, .. }, inbound } = taken;
+        let Taken { attempts, mut batch, inbound } = taken;
+        let waiters = std::mem::take(&mut batch.waiters);
+        let placed = batch.placed.take();
         let Self { local: on, writes, cleanup, .. } = self;
         let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
         let since = on.now();
-        if cleanup.go_with(bytes.len()) || cleans {
+        if cleanup.go_with(bytes.len()) || matches!(source, Source::Arguments { cleans: true }) {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
             round.indexing = indexing_step(on, round.clear_max).unwrap_or_default();
             entry::put_housekeep(&mut bytes, round);
         }
-        writes.recycle(parts);
         let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         if answers > 0 {
             writes.group_commit.start_over();
@@ -306,11 +315,14 @@ impl Replica {
         let Some(group) = &mut on.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
+                // A killed script must not start again on the next leader.
+                let is_killed = source == Source::Trial { is_killed: true };
                 let proposed = Proposed {
                     index,
                     term,
                     waiters,
                     placed,
+                    retained: if is_killed { None } else { Retained::new(batch, group) },
                     answers,
                     messages,
                     bounds,

@@ -41,6 +41,9 @@ impl Addressees {
     pub(crate) fn new(own: NodeId, writes: &mut Writes, entry: &Committed) -> Self {
         let at = (entry.index, entry.term);
         let mut ours = writes.proposed.pop_front_if(|first| (first.index, first.term) == at);
+        if let Some(retained) = ours.as_mut().and_then(|ours| ours.retained.as_mut()) {
+            writes.recycle(std::mem::take(&mut retained.batch.parts));
+        }
         let messages = ours.as_mut().map(|ours| std::mem::take(&mut ours.messages));
         Self {
             own,

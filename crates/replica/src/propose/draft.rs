@@ -93,7 +93,7 @@ impl Replica {
         queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
         queue.gives_way = *has_refused;
         unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
-        self.propose_taken(taken, made, source == Source::Arguments { cleans: true });
+        self.propose_taken(taken, made, source);
     }
 
     /// Puts the draft's writes and attempts back, so that the next entry contains them.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_api::Message;
 use quorate_api::command::Flags;
 use quorate_api::limits::ENTRY_BYTES_TARGET;
-use quorate_consensus::{Index, NodeId, Term};
+use quorate_consensus::{Group, Index, NodeId, Term};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
@@ -40,6 +40,8 @@ pub(crate) struct Batch {
     place: u64,
     /// The number under which the batch was last sent; 0 if it was never sent.
     sent_as: u64,
+    /// The length of `parts`, if [`Taken::encode_for_good`] has moved that buffer into the entry.
+    moved_bytes: usize,
 }
 
 impl Batch {
@@ -190,6 +192,7 @@ impl Taken {
             return self.encode(carried);
         }
         let mut bytes = std::mem::take(&mut self.batch.parts);
+        self.batch.moved_bytes = bytes.len();
         let header = self.encode(carried);
         bytes.reserve_exact(header.capacity());
         bytes.splice(..0, header);
@@ -204,6 +207,8 @@ pub(crate) struct Proposed {
     pub(crate) term: Term,
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) placed: Option<Arc<Placed>>,
+    /// `None` if the writes must not be submitted again.
+    pub(crate) retained: Option<Retained>,
     /// Answers that it will give, here and to members.
     pub(crate) answers: usize,
     /// The messages that its scripts publish when it is applied.
@@ -212,6 +217,42 @@ pub(crate) struct Proposed {
     pub(crate) since: Mono,
     /// The writes have timed out, except for the blocking pops among them.
     pub(crate) has_timed_out: bool,
+}
+
+impl Proposed {
+    /// Rebuilds this node's batch from an entry that can never commit. Fails if the writes must
+    /// not be submitted again, for example because their clients have received a timeout.
+    pub(crate) fn into_batch(mut self) -> Result<Batch, Lost> {
+        let is_awaited = !self.has_timed_out && !self.waiters.is_empty();
+        let Some(Retained { mut batch, moved }) = self.retained.take().filter(|_| is_awaited)
+        else {
+            return Err(self.into());
+        };
+        batch.parts.extend_from_slice(&moved);
+        Ok(Batch { waiters: self.waiters, placed: self.placed, ..batch })
+    }
+}
+
+/// The leader's own batch in a proposed entry, which goes to the next leader if the entry is lost.
+#[derive(Debug)]
+pub(crate) struct Retained {
+    /// The batch without its waiters and placed reads.
+    pub(crate) batch: Batch,
+    /// The writes of a large batch, which share the entry's buffer.
+    moved: Bytes,
+}
+
+impl Retained {
+    /// Retains `batch`, whose entry `group` has just appended.
+    pub(crate) fn new(mut batch: Batch, group: &Group) -> Option<Self> {
+        let moved = match std::mem::take(&mut batch.moved_bytes) {
+            0 => Bytes::new(),
+            length => {
+                group.last_proposal()?.slice(entry::HEADER_BYTES..entry::HEADER_BYTES + length)
+            }
+        };
+        Some(Self { batch, moved })
+    }
 }
 
 /// A batch that was sent to the leader of `term`.

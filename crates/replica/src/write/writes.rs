@@ -131,6 +131,10 @@ impl Writes {
         if self.any_sent(|sent| sent.term != term) || self.deposed_in == Some(term) {
             return false;
         }
+        // The same holds for the batches that this node proposed while it was the leader.
+        if self.proposed.iter().any(|proposed| !proposed.waiters.is_empty()) {
+            return false;
+        }
         if self.gathers_on(on, cx) {
             return false;
         }
@@ -218,13 +222,18 @@ impl Writes {
     /// were not applied never will be.
     pub(crate) fn settle_older_than(&mut self, on: &mut Local, term: Term) {
         let error = Error::not_applied("leadership changed before this write was committed");
-        let proposed = &mut self.proposed;
-        let lost = std::iter::from_fn(|| proposed.pop_front_if(|first| first.term < term));
-
-        answer_lost(on, lost, &error);
-        // This node still has the batches that it forwarded, and sends them to the next leader.
-        // Their order is safe: no later batch has been sent to that leader (see `insert_sent`) or
-        // applied (see `refuse_overtaken`).
+        // This node still has the batches that it proposed or forwarded, and sends them to the next
+        // leader. Their order is safe: no later batch has been sent to that leader (see `forward`)
+        // or applied (see `refuse_overtaken`).
+        let mut failed = Vec::new();
+        while let Some(proposed) = self.proposed.pop_front_if(|first| first.term < term) {
+            let number = proposed.index.0;
+            match proposed.into_batch() {
+                Ok(batch) => self.put_back(batch, number),
+                Err(lost) => failed.push(lost),
+            }
+        }
+        answer_lost(on, failed, &error);
         let mut suspects = Vec::new();
         let mut timed_out = Vec::new();
         for (number, sent) in self.take_sent(|sent| sent.term < term) {

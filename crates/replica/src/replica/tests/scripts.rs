@@ -206,3 +206,4 @@ scripts! { snapshot eviction users scrub divergence availability links }
 scripts! { write_failover read_failover waiting_failover script_failover staging_failover }
 scripts! { snapshot_failover eviction_failover users_failover scrub_failover divergence_failover }
 scripts! { expiry_failover members_failover eviction_postings }
+scripts! { write_deposed }
