@@ -331,11 +331,13 @@ impl Batch {
             || self.placed.as_ref().is_some_and(|placed| placed.is_enough())
     }
 
-    /// True when the batch has a script, a copy or a very large command. If a leader died or hung
-    /// before answering, these are the likeliest causes.
-    pub(crate) fn may_harm(&self) -> bool {
+    /// Returns whether the batch is a likely cause of its leader's failure. A copy or a very large
+    /// command can stall a leader. A script cannot, because a slow script moves to a worker thread,
+    /// so scripts count only if the leader may have crashed.
+    pub(crate) fn may_harm(&self, may_have_crashed: bool) -> bool {
+        let flags = if may_have_crashed { Flags::TRIED | Flags::COPIES } else { Flags::COPIES };
         let is_unbounded = |(_, part): (_, Part)| {
-            let is_wide = |one: &Command| one.spec.flags.has(Flags::TRIED | Flags::COPIES);
+            let is_wide = |one: &Command| one.spec.flags.has(flags);
             part.commands().iter().any(is_wide) || Work::of(&part, 0).cost == EntryCost::Long
         };
         entry::requests(&self.parts).any(is_unbounded)

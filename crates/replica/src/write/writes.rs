@@ -237,9 +237,10 @@ impl Writes {
         let mut suspects = Vec::new();
         let mut timed_out = Vec::new();
         for (number, sent) in self.take_sent(|sent| sent.term < term) {
+            let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control);
             if sent.has_timed_out {
                 timed_out.push(sent.batch);
-            } else if self.fell_silent_over(on, &sent) && sent.batch.may_harm() {
+            } else if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
                 suspects.push(sent.batch);
             } else {
                 self.put_back(sent.batch, number);
