@@ -12,6 +12,8 @@
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
@@ -53,11 +55,18 @@ pub struct Budget {
     /// False in older cluster formats, which leave some parts of a reply out of the memory count.
     /// All members must give the same reply, so those parts stay uncounted there.
     counts_all: bool,
+    cancelled: Option<Arc<AtomicBool>>,
 }
 
 impl Budget {
     fn new(each: usize, all: usize) -> Self {
-        Self { each, left: Cell::new(all), reply_bytes: REPLY_BYTES_MAX, counts_all: true }
+        Self {
+            each,
+            left: Cell::new(all),
+            reply_bytes: REPLY_BYTES_MAX,
+            counts_all: true,
+            cancelled: None,
+        }
     }
 
     /// For the reads of one turn of a thread that serves everybody: some two milliseconds.
@@ -108,6 +117,19 @@ impl Budget {
     /// As `of_an_entry`, but counts memory by the rules of the cluster format `format`.
     pub(crate) fn in_format(format: u64) -> Self {
         Self { counts_all: format >= COUNTS_ALL_FORMAT, ..Self::of_an_entry() }
+    }
+
+    /// Makes reads stop at their next record once another thread sets `cancelled`.
+    #[must_use]
+    pub fn cancelled_by(self, cancelled: Arc<AtomicBool>) -> Self {
+        Self { cancelled: Some(cancelled), ..self }
+    }
+
+    /// Returns whether reads fail with [`Deferral::Cancelled`].
+    #[inline]
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Ordering::Relaxed))
     }
 
     /// The memory for the reply to one request.
@@ -217,6 +239,9 @@ impl<'a> Budgeted<'a> {
         let left = self.left.get().checked_sub(count);
         self.left.set(left.unwrap_or(0));
         left.ok_or(Deferral::OverBudget)?;
+        if self.budget.is_cancelled() {
+            return Err(Deferral::Cancelled.into());
+        }
         self.meter.spend(records)
     }
 

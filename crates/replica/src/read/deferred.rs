@@ -9,6 +9,8 @@
 //! A long read keeps the view of its first attempt, so it never sees newer data than later, faster
 //! reads of the same session. Long reads produce large replies, so they run one at a time, and a
 //! client must consume one reply before its next reply is built.
+//!
+//! A job is cancelled within one tick after it times out or all its sessions have closed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,9 +78,17 @@ struct Running {
     patience: Duration,
     /// Stops its scripts, if it has any.
     killed: Option<Arc<AtomicBool>>,
+    /// Stops the reads at their next record.
+    cancelled: Arc<AtomicBool>,
 }
 
 impl Running {
+    /// Stops the job, because nobody needs its replies.
+    fn cancel(&self) {
+        self.cancelled.store(true, Ordering::Relaxed);
+        self.kill();
+    }
+
     fn kill(&self) -> bool {
         self.killed.as_ref().inspect(|killed| killed.store(true, Ordering::Relaxed)).is_some()
     }
@@ -199,7 +209,9 @@ impl DeferredReads {
         let patience = if is_cold { on.settings.patience } else { on.wait_max() };
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
-        self.running.insert(number, Running { batch, now_ms, patience, killed });
+        let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
+        let budget = budget.cancelled_by(Arc::clone(&cancelled));
+        self.running.insert(number, Running { batch, now_ms, patience, killed, cancelled });
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
             Job::Read(number, answer(view, route, &bytes, now_ms, &budget, &*clock))
@@ -211,12 +223,12 @@ impl DeferredReads {
         let now = on.now();
         let is_late = |_: &u64, job: &mut Running| now.since(job.batch.since) > job.patience;
         for (_, job) in self.running.extract_if(.., is_late) {
-            job.kill();
+            job.cancel();
             on.answer_all(job.batch.waiters, &takes_too_long());
         }
-        // An endless script whose client has gone would block its lane, and keep its view.
+        // A read whose client has gone would occupy its worker thread, and keep its view.
         for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
-            job.kill();
+            job.cancel();
         }
         let patience = on.wait_max();
         while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
@@ -235,7 +247,7 @@ impl DeferredReads {
 
     /// Takes all reads, when the node stops. The process can't exit while scripts run.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = ReadBatch> {
-        self.kill_scripts();
+        self.running.values().for_each(Running::cancel);
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
         let gathered = self.gathered.take().map(|(_, batch)| batch);
         running.chain(gathered).chain(self.queued.drain(..).map(|read| read.batch))
@@ -317,7 +329,9 @@ fn answer(
         // ones are still answered without waiting for them.
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
-        let outcome = if let Route::Scripts(scripts) = &mut route {
+        let outcome = if budget.is_cancelled() {
+            Err(Deferral::Cancelled.into())
+        } else if let Route::Scripts(scripts) = &mut route {
             let state = ReadState { read: &read, code: frozen.code(), budget, on_loop: None };
             scripts.run_on_lane(&state, (&part, &parts))
         } else {

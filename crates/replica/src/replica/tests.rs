@@ -1,5 +1,6 @@
 //! Tests replicas by driving them directly, without a node.
 
+mod cancelled_reads;
 mod cluster;
 mod ownership;
 mod scripts;
