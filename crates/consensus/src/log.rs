@@ -238,6 +238,11 @@ impl Log {
         self.queue.delay()
     }
 
+    /// Returns the number of completed writes, and the duration of the latest write.
+    pub fn last_write(&self) -> (u64, Duration) {
+        self.queue.last_write()
+    }
+
     /// How many batches have no result yet.
     pub fn in_flight(&self) -> usize {
         self.queue.in_flight()

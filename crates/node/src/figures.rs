@@ -141,8 +141,8 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
     figures.begin(
         DISK_DELAY,
         Kind::Gauge,
-        "Duration of the member's slowest log write in the last few seconds; 3600 if its disk is \
-         full.",
+        "Duration of the member's slowest log write in the last few seconds; at least 0.5 if its \
+         disk is degraded, and 3600 if its disk is full.",
     );
     heard.iter().for_each(|(labels, _, delay)| figures.labelled(labels, seconds(*delay)));
 }

@@ -366,6 +366,11 @@ impl Local {
         self.log.borrow().delay()
     }
 
+    /// Returns the number of completed log writes, and the duration of the latest write.
+    pub fn last_log_write(&self) -> (u64, Duration) {
+        self.log.borrow().last_write()
+    }
+
     /// The error of a follower whose disk is full.
     pub fn no_space(&self, what: &str) -> Error {
         let reason = format!(

@@ -262,6 +262,10 @@ impl WriteQueue {
         under_way.unwrap_or_default().max(self.writes.lately())
     }
 
+    pub(super) fn last_write(&self) -> (u64, Duration) {
+        (self.writes.count(), self.writes.last())
+    }
+
     pub(super) fn in_flight(&self) -> usize {
         self.batches.len() + self.writing.len()
     }

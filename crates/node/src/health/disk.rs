@@ -5,6 +5,11 @@
 //! and reports it once per second. The measurement includes the write in progress, because a hung
 //! disk never completes a write. A slow leader transfers leadership to a voter with a much faster
 //! disk. If all disks are slow, or the voters share one device, the leader does not change.
+//!
+//! A latency of [`SLOW`] causes a transfer almost immediately. A lower latency must persist for
+//! several seconds (see [`degradation`]).
+
+mod degradation;
 
 use std::time::Duration;
 
@@ -13,9 +18,11 @@ use quorate_consensus::Index;
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
+use self::degradation::Degradation;
 use crate::events::Events;
 use crate::health::gossip::{Gossip, NO_SPACE, SLOW};
 use crate::local::LocalNode;
+use crate::membership::votes::has_caught_up;
 
 /// A sentinel for the disk latency in health reports, which means that the disk was recently full.
 const RECENTLY_FULL: Duration = Duration::from_secs(3599);
@@ -69,6 +76,9 @@ pub(crate) struct DiskWatch {
     /// When this node last emitted a `DiskSlow` event.
     last_event_at: Option<Mono>,
     worst: WorstDelay,
+    /// The latency was at least [`SLOW`] on the previous tick.
+    was_urgent: bool,
+    degradation: Degradation,
 }
 
 /// The latency of recent log writes, or the sentinel [`NO_SPACE`] if disk space is insufficient.
@@ -82,6 +92,19 @@ fn disk_delay(replica: &Replica) -> Duration {
     }
 }
 
+/// The lowest disk latency among the other reachable voters. Returns `None` on a learner, whose
+/// disk delays no commit.
+fn fastest_voter(replica: &Replica, gossip: &Gossip) -> Option<Duration> {
+    let configuration = replica.configuration();
+    if !configuration.is_voter(replica.node()) {
+        return None;
+    }
+    let others = configuration.voters.iter().copied().filter(|node| {
+        *node != replica.node() && replica.is_reachable(*node) && gossip.has_reported(*node)
+    });
+    others.map(|node| gossip.disk_delay(node)).min()
+}
+
 impl DiskWatch {
     /// Describes the problem if this node's disk is slow or full, or was in the last few seconds.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
@@ -91,12 +114,22 @@ impl DiskWatch {
                 "the disk is full or too small for more data, or was a moment ago".to_owned(),
             );
         }
-        let text = || format!("writes to the Raft log take up to {}", duration::rounded(delay));
-        (delay >= SLOW).then(text)
+        if delay >= SLOW {
+            return Some(format!("writes to the Raft log take up to {}", duration::rounded(delay)));
+        }
+        let latency = duration::rounded(self.degradation.latency()?);
+        Some(format!("writes to the Raft log take {latency}, much longer than on another voter"))
     }
 
-    /// The highest log write latency of the last few seconds, as sent in health reports.
-    pub(crate) fn worst_disk_delay(&self, replica: &Replica) -> Duration {
+    /// The disk latency for health reports. A degraded disk reports at least [`SLOW`], so that
+    /// neither leader balancing nor the member policy moves leadership back to this node.
+    pub(crate) fn reported_disk_delay(&self, replica: &Replica) -> Duration {
+        let least = if self.degradation.latency().is_some() { SLOW } else { Duration::ZERO };
+        self.worst_disk_delay(replica).max(least)
+    }
+
+    /// The highest log write latency of the last few seconds.
+    fn worst_disk_delay(&self, replica: &Replica) -> Duration {
         let current = disk_delay(replica);
         if current >= NO_SPACE { current } else { self.worst.get() }
     }
@@ -113,14 +146,17 @@ impl DiskWatch {
         let now = replica.now();
         let delay = disk_delay(replica);
         self.worst.record(delay.min(RECENTLY_FULL), now);
-        let trouble = self.disk_trouble(replica);
-        let trouble = if delay >= SLOW { trouble } else { None };
+        self.degradation.record(replica.last_log_write(), || fastest_voter(replica, gossip), now);
+        let is_urgent = delay >= SLOW;
+        if std::mem::replace(&mut self.was_urgent, is_urgent) != is_urgent {
+            // Report immediately even if the disk is already degraded, because the leader tracks
+            // whether a majority has disk space.
+            gossip.hurry(now);
+        }
+        let is_slow = is_urgent || self.degradation.latency().is_some();
+        let trouble = if is_slow { self.disk_trouble(replica) } else { None };
         let Some(trouble) = trouble else {
-            if self.slow_since.take().is_some() {
-                // Report the recovery immediately, because the leader tracks whether a majority has
-                // disk space.
-                gossip.hurry(now);
-            }
+            self.slow_since = None;
             return;
         };
         let Some(since) = self.slow_since else {
@@ -138,18 +174,22 @@ impl DiskWatch {
         };
         let is_leader = replica.is_elected();
         let is_recent = |at: Mono| now.since(at) < TRANSFER_INTERVAL;
-        let must_wait =
-            now.since(since) < GRACE_PERIOD || self.last_transfer_at.is_some_and(is_recent);
+        let must_wait = now.since(since) < GRACE_PERIOD
+            || self.last_transfer_at.is_some_and(is_recent)
+            || (!is_urgent && self.degradation.is_cooling_down(now));
         if !is_leader || must_wait {
             return;
         }
         let target_delay_max = delay / SPEEDUP_MIN;
-        let target =
-            gossip.successor_that(replica, |node| gossip.disk_delay(node) <= target_delay_max);
+        let target = gossip.successor_that(replica, |node| {
+            gossip.disk_delay(node) <= target_delay_max
+                && (is_urgent || has_caught_up(replica, node))
+        });
         if let Some(target) = target {
             let member = replica.name_of(target);
             tracing::warn!(member, to = target.0, trouble, "handing leadership over");
             self.last_transfer_at = Some(now);
+            self.degradation.record_transfer();
             replica.transfer(target);
         }
     }

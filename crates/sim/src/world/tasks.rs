@@ -114,6 +114,7 @@ impl Shared {
         };
         let limit = if slowness == HANGS { Duration::MAX } else { JOB_TIME_MAX };
         let delay = (Duration::from_micros(delay) * slowness).min(limit);
+        let delay = delay.max(lock(&self.disks).latency(lane.life.host));
         self.schedule(delay, Event::Job(Arc::clone(lane)));
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_engine::EngineKind;
 use quorate_sim::world::Kill;
 
 use crate::sim::{LONG, Sim, ok};
@@ -41,6 +42,66 @@ fn leadership_leaves_a_slow_disk_and_does_not_come_back_while_it_is_slow() {
             assert_ne!(sim.leader(), Some(leader), "seed {seed}");
         }
     }
+}
+
+/// A latency that is too low for an immediate leadership transfer.
+const DEGRADED: Duration = Duration::from_millis(100);
+
+/// Writes through node 1 for `seconds`, and returns how often the term has changed.
+fn elections_within(sim: &mut Sim, seconds: u64) -> u64 {
+    let term = sim.status(1).term;
+    let until = sim.world.now() + Duration::from_secs(seconds);
+    while sim.world.now() < until {
+        keep_writing(sim, 1, 1);
+        sim.run_for(Duration::from_millis(100));
+    }
+    sim.status(1).term - term
+}
+
+#[test]
+fn leadership_leaves_a_degraded_disk_and_the_balancer_does_not_move_it_back() {
+    for (seed, shards) in [(1, 0), (2, 0), (3, 3)] {
+        let mut sim = Sim::of_three(seed, EngineKind::Memory, shards, |_, _| ());
+        sim.look_at("k");
+        elections_within(&mut sim, 10);
+        let leader = sim.leader().unwrap();
+        sim.world.disk(sim.host(leader)).set_latency(DEGRADED);
+        assert_eq!(elections_within(&mut sim, 4), 0, "seed {seed}");
+        assert_ne!(elections_within(&mut sim, 8), 0, "seed {seed}");
+        for _ in 0..30 {
+            elections_within(&mut sim, 1);
+            assert_ne!(sim.leader(), Some(leader), "seed {seed}");
+        }
+        let trouble = sim.status(leader).disk_slow.unwrap();
+        assert!(trouble.contains("longer than on another voter"), "seed {seed}: {trouble}");
+        sim.world.disk(sim.host(leader)).set_latency(Duration::ZERO);
+        elections_within(&mut sim, 12);
+        assert_eq!(sim.status(leader).disk_slow, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn leadership_stays_if_all_disks_are_equally_slow() {
+    let mut sim = Sim::new(1, 3);
+    for node in 1..=3 {
+        sim.world.disk(sim.host(node)).set_latency(DEGRADED);
+    }
+    assert_eq!(elections_within(&mut sim, 30), 0);
+    assert!(sim.statuses().iter().all(|status| status.disk_slow.is_none()));
+}
+
+#[test]
+fn leadership_does_not_circulate_if_the_disk_of_every_leader_degrades() {
+    let mut sim = Sim::new(1, 3);
+    let mut elections = 0;
+    for _ in 0..90 {
+        for node in 1..=3 {
+            let latency = if sim.leader() == Some(node) { DEGRADED } else { Duration::ZERO };
+            sim.world.disk(sim.host(node)).set_latency(latency);
+        }
+        elections += elections_within(&mut sim, 1);
+    }
+    assert!((1..=3).contains(&elections), "{elections}");
 }
 
 /// A start begins with a small segment, and the next one is still being made.

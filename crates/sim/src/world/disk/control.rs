@@ -155,6 +155,13 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.slow.begin(factor));
     }
 
+    /// Makes every job on a worker thread take at least `latency`. Unlike [`DiskControl::slow`],
+    /// this does not magnify outliers.
+    pub fn set_latency(self, latency: std::time::Duration) {
+        self.note(format_args!("disk latency {latency:?}"));
+        self.with(|device| device.latency = latency);
+    }
+
     /// Makes the jobs that begin from now on hang until their process ends.
     pub fn hang(self) {
         self.slow(crate::world::tasks::HANGS);

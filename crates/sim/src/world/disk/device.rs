@@ -45,6 +45,8 @@ pub(crate) struct Device {
     /// For each log, the last write to a file, if it went to a wrong place: its bytes and offset.
     last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
+    /// The minimum duration of a job on a worker thread.
+    pub(crate) latency: std::time::Duration,
     pub(crate) struck: Struck,
     /// Syncs do nothing but report success.
     pub(crate) lies: bool,
@@ -134,6 +136,7 @@ impl Device {
             aim: None,
             last_strays: BTreeMap::new(),
             slow: Overlap::default(),
+            latency: std::time::Duration::ZERO,
             struck: Struck::default(),
             lies: false,
         }

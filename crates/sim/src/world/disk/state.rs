@@ -28,6 +28,10 @@ impl Disks {
         }
     }
 
+    pub(crate) fn latency(&self, host: HostId) -> std::time::Duration {
+        self.hosts.get(&host).map(|device| device.latency).unwrap_or_default()
+    }
+
     pub(crate) fn slowness(&self, host: HostId) -> u32 {
         self.hosts.get(&host).map_or(1, |device| device.slow.factor())
     }
