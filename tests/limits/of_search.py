@@ -3,6 +3,7 @@
 from . import stated
 from .limit import KIB, MIB, RESP
 from .trial import Trial, chunks, names, pieces
+from .wire import checked
 
 # The hash tag keeps the index on one shard.
 CREATE = ("FT.CREATE", "i", "PREFIX", "1", "{k}", "SCHEMA")
@@ -128,5 +129,5 @@ def an_index_that_is_dropped_with_many_documents(t: Trial, size: int) -> None:
     for some in chunks(names(size), 1000):
         t.link.run([["HSET", b"{k}" + name, "t", "x"] for name in some])
     t.prepare([[*CREATE, "t", "TEXT"]])
-    t.ask("FT.DROPINDEX", "i", "DD")
+    checked(t.link.run([["MULTI"], ["FT.DROPINDEX", "i", "DD"], ["EXEC"]])[-1][0])
     assert t.ask("DBSIZE") == 0

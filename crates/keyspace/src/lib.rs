@@ -68,7 +68,7 @@ pub use plan::victims::Victims;
 pub use plan::victims::coldness::COLDNESS_CLASSES;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
-pub use search::Indexing;
+pub use search::{DropStep, Indexing};
 pub use store::changes::{Change, DbKey, Flush, KeyChange};
 pub use store::meter::Spent;
 pub use store::once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};

@@ -12,6 +12,7 @@
 mod candidates;
 mod content;
 mod document;
+mod drop_step;
 mod indexing;
 mod info;
 mod listing;
@@ -23,6 +24,7 @@ mod tests;
 use quorate_api::search::Request;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 
+pub use self::drop_step::DropStep;
 pub use self::indexing::Indexing;
 pub(crate) use self::indexing::update;
 use crate::context::applying::Applying;

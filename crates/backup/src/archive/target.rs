@@ -138,7 +138,9 @@ impl Divided {
         match (write.within, write.spec.id) {
             (Within::Nothing, Id::Flushall) => Some(Self::FlushAll),
             (Within::Nothing, Id::Flushdb) if !has_database => Some(Self::FlushDatabase(write.db)),
-            (Within::Nothing, Id::FtDropindex) => Some(Self::DropIndex(write.args.at(1).to_vec())),
+            (Within::Nothing, Id::FtDropindex) if !write.is_continuation() => {
+                Some(Self::DropIndex(write.args.at(1).to_vec()))
+            }
             (Within::Nothing, Id::Del | Id::Unlink) => Some(Self::Deletion(write.db)),
             (Within::Nothing | Within::Transaction, Id::Mset)
             | (
@@ -261,6 +263,17 @@ mod tests {
     use quorate_api::{OwnedArgs, command};
 
     use super::*;
+
+    #[test]
+    fn only_the_first_step_of_dropindex_is_a_restore_target() {
+        for (position, is_target) in [("", true), ("position", false)] {
+            let words = OwnedArgs::new(["FT.DROPINDEX", "x", "DD", "\0STEP", position]);
+            let spec = command::spec(Id::FtDropindex);
+            let write =
+                Logged { db: 0, spec, args: words.as_args(), within: Within::Nothing, scope: None };
+            assert_eq!(Divided::of(&write).is_some(), is_target);
+        }
+    }
 
     #[test]
     fn divided_writes_are_recognized_in_every_database() {

@@ -13,6 +13,7 @@ use quorate_engine::Deferral;
 use quorate_search::is_indexable;
 
 use super::document::Stored;
+use super::drop_step::{MARKER, STEP_FORMAT};
 use super::{authorize, candidates, find};
 use crate::context::applying::Applying;
 use crate::context::stop::{Outcome, Stop};
@@ -23,6 +24,12 @@ use crate::layout::system_space;
 
 /// A key counts once more towards [`DROPPED_KEYS_MAX`] for each multiple of this length.
 const DROPPED_KEY_BYTES: usize = 256;
+
+/// A step of DD ends after this many keys, this many bytes of values, or this much validation
+/// work. These limits determine which keys an entry deletes, so they are part of the format.
+const STEP_KEYS: usize = 2048;
+const STEP_BYTES: usize = 8 * 1024 * 1024;
+const STEP_RECORDS: u64 = 32 * 1024;
 
 /// FT.CREATE index [option ...] SCHEMA field [field ...].
 pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
@@ -92,40 +99,75 @@ fn overlaps_too_often(indexes: &[Index], new: &Schema) -> bool {
     })
 }
 
-/// FT.DROPINDEX index \[DD\].
+/// FT.DROPINDEX index \[DD\], or one [step](super::DropStep) of that command. Only the last step
+/// drops the index. Earlier steps reply with the next position: the index's object ID and a key.
 pub(super) fn drop_index(on: &mut Applying<'_>, request: &Request<'_>) -> Outcome {
-    let schema =
-        Arc::clone(&find(on.store.indexes(), on.db, request)?.ok_or_else(unknown_index)?.schema);
-    let keys = match request.arguments.as_slice() {
+    let index = find(on.store.indexes(), on.db, request)?.ok_or_else(unknown_index)?;
+    let schema = Arc::clone(&index.schema);
+    let object = index.state.object.to_be_bytes();
+    let is_dd = |option: &[u8]| option.eq_ignore_ascii_case(b"DD");
+    let Documents { keys, next } = match request.arguments.as_slice() {
         // Some versions of redis-py send an empty argument to keep the documents.
-        [_] | [_, b""] => Vec::new(),
-        [_, option] if option.eq_ignore_ascii_case(b"DD") => documents(on, &schema)?,
+        [_] | [_, b""] => Documents::default(),
+        [_, option] if is_dd(option) => documents(on, &schema, None)?,
+        [_, option, MARKER, position] if is_dd(option) && on.store.format() >= STEP_FORMAT => {
+            let start = match position.strip_prefix(&object) {
+                Some(start) => start,
+                None if position.is_empty() => b"",
+                // Another index has taken the name since the first step.
+                None => return Ok(unknown_index()),
+            };
+            documents(on, &schema, Some(start))?
+        }
         _ => return Ok(Reply::err("syntax error; the only option of FT.DROPINDEX is DD")),
     };
-    on.store.drop_indexes(&|index| index.schema.name == schema.name)?;
+    if next.is_none() {
+        on.store.drop_indexes(&|index| index.schema.name == schema.name)?;
+    }
     for key in keys {
         let place = on.place(&key);
         if let Some(old) = on.find_brief(&place)? {
             on.remove(&place, &old)?;
         }
     }
-    Ok(Reply::Ok)
+    Ok(next.map_or(Reply::Ok, |next| Reply::bulk(&[object.as_slice(), &next].concat())))
 }
 
-/// Returns the keys of the valid documents. As in Redis, DD keeps all other keys.
-fn documents(on: &Applying<'_>, schema: &Schema) -> Result<Vec<Vec<u8>>, Stop> {
+/// The documents that one command deletes.
+#[derive(Default)]
+struct Documents {
+    keys: Vec<Vec<u8>>,
+    /// The key at which the next step starts, if the scan is incomplete.
+    next: Option<Vec<u8>>,
+}
+
+/// Finds all valid documents, or only the documents of the step that begins at `step_start`. As in
+/// Redis, DD keeps all other keys.
+fn documents(
+    on: &Applying<'_>,
+    schema: &Schema,
+    step_start: Option<&[u8]>,
+) -> Result<Documents, Stop> {
     let physical = on.store.system.databases.get().row(INDEXED_DB).physical;
     let engine = on.store.engine();
     let mut keys = Vec::new();
-    let mut start = Vec::new();
+    let mut start = step_start.unwrap_or_default().to_vec();
     let mut visited = 0;
+    let mut bytes = 0;
     let mut records_left = SEARCH_RECORDS_MAX;
     while visited <= DROPPED_KEYS_MAX {
         let batch = candidates::scan_from(engine, physical, schema, &start)?;
-        let Some((last, _)) = batch.last() else { return Ok(keys) };
+        let Some((last, _)) = batch.last() else { return Ok(Documents { keys, next: None }) };
         start = candidates::successor(last);
         for (key, record) in batch {
+            let is_step_full = visited >= STEP_KEYS
+                || bytes >= STEP_BYTES
+                || SEARCH_RECORDS_MAX - records_left >= STEP_RECORDS;
+            if step_start.is_some() && is_step_full {
+                return Ok(Documents { keys, next: Some(key) });
+            }
             visited += 1 + key.len() / DROPPED_KEY_BYTES;
+            bytes += record.payload().len();
             if record.kind() == schema.kind() && is_valid(on, schema, &record, &mut records_left)? {
                 keys.push(key);
             }

@@ -5,6 +5,7 @@ use quorate_api::scope::Scope;
 use quorate_api::{Args, Spec};
 use quorate_consensus::Group;
 use quorate_consensus::log::LogEntry;
+use quorate_keyspace::DropStep;
 
 use crate::entry::{EntryError, Part, Parts};
 use crate::members::Note;
@@ -34,6 +35,14 @@ pub struct Logged<'a> {
     pub within: Within,
     /// The scope that the router gave the request, or `None` in an unsharded cluster.
     pub scope: Option<Scope>,
+}
+
+impl Logged<'_> {
+    /// Returns whether this write continues an earlier FT.DROPINDEX. To undo that command, a
+    /// restore must stop before its first step.
+    pub fn is_continuation(&self) -> bool {
+        DropStep::is_continuation(self.spec, self.args)
+    }
 }
 
 /// True for a change of members.

@@ -2,6 +2,7 @@
 
 mod cancelled_reads;
 mod cluster;
+mod index_drop;
 mod ownership;
 mod scripts;
 mod stale_reads;

@@ -16,6 +16,8 @@
 //! and the number of arguments. Waiting for pending writes to the sources would slow down the same
 //! commands on small keys.
 
+mod index_drop;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,8 +27,9 @@ use quorate_api::command::{self, Flags};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
+use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, Planned};
 
+use self::index_drop::IndexDrop;
 use crate::effects::Stop;
 use crate::entry::{self, Conditions, Part, Parts};
 use crate::jobs::Job;
@@ -79,6 +82,8 @@ pub(crate) struct Staging {
     measured: u64,
     waiting: VecDeque<(Place, Request)>,
     build: Option<Box<Build>>,
+    /// These commands need no plan, so they do not wait for the build or for each other.
+    index_drops: Vec<IndexDrop>,
     /// Has the build and the waiting commands of all members of the process, so that a shard with
     /// many can't keep another one waiting.
     pub(crate) staged: Line,
@@ -90,6 +95,9 @@ pub(crate) struct Staging {
 #[inline]
 pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
     let Call { db, spec, args, .. } = *call;
+    if DropStep::applies_to(keyspace, spec, args) {
+        return call.idempotency.is_none();
+    }
     spec.flags.has(Flags::COPIES)
         && call.idempotency.is_none()
         && (stores_much(keyspace, db, spec, args)
@@ -117,7 +125,10 @@ pub(crate) fn refusal_unstaged(
 impl Staging {
     /// True when no client waits here.
     pub(crate) fn is_idle(&self) -> bool {
-        self.build.is_none() && self.waiting.is_empty() && self.measuring.is_empty()
+        self.build.is_none()
+            && self.waiting.is_empty()
+            && self.measuring.is_empty()
+            && self.index_drops.is_empty()
     }
 
     /// Queues the command in `part`. All earlier commands of its session are answered.
@@ -140,6 +151,9 @@ impl Staging {
             conditions: parts.conditions(),
             since: on.now(),
         };
+        if DropStep::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
+            return self.index_drops.push(IndexDrop::start(on, writes, request));
+        }
         let (db, spec, args) = (request.db, request.spec, request.args.as_args());
         let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
             return self.route(on, writes, request);
@@ -174,6 +188,15 @@ impl Staging {
 
     /// Sends the next step, if the last one is answered.
     pub(crate) fn advance(&mut self, on: &mut Local, writes: &mut Writes, cx: &mut Context<'_>) {
+        for mut index_drop in std::mem::take(&mut self.index_drops) {
+            match index_drop.poll(on, writes, cx) {
+                Poll::Pending => self.index_drops.push(index_drop),
+                Poll::Ready(answer) => {
+                    on.answer(index_drop.request.waiter, answer);
+                    cx.waker().wake_by_ref();
+                }
+            }
+        }
         while self.build.is_some() || !self.waiting.is_empty() {
             if let Some(build) = self.build.take() {
                 let Poll::Ready(answer) = build.session.poll_answer(cx) else {
@@ -341,6 +364,9 @@ impl Staging {
             build.cancelled.store(true, Ordering::Relaxed);
             let error = if matches!(build.step, Step::Publish(_)) { unknown } else { stopped };
             on.answer(build.request.waiter, Err(error.clone()));
+        }
+        for index_drop in self.index_drops.drain(..) {
+            on.answer(index_drop.request.waiter, Err(unknown.clone()));
         }
         let measuring = std::mem::take(&mut self.measuring).into_values();
         for request in measuring.chain(self.waiting.drain(..).map(|(_, request)| request)) {

@@ -169,6 +169,9 @@ impl Filter {
 
     /// Gives the writes of `logged` that match to `take`.
     pub(super) fn each_match(&self, logged: Logged<'_>, take: &mut dyn FnMut(&Written<'_>)) {
+        if logged.is_continuation() {
+            return;
+        }
         let is_noise = logged.spec.is_upkeep()
             || matches!(
                 logged.spec.id,

@@ -1,0 +1,79 @@
+//! Executes FT.DROPINDEX with DD as a sequence of short writes, and replies after the last one.
+//!
+//! The index exists until the last step, so a client can repeat an interrupted command.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_api::{Answer, Error};
+use quorate_keyspace::DropStep;
+
+use super::{ATTEMPTS_MAX, Request};
+use crate::local::Local;
+use crate::session::Pipeline;
+use crate::write::batch::Writes;
+use crate::write::own::write_in;
+
+/// Ends a command that cannot finish because clients add documents faster than it deletes them.
+const DURATION_MAX: Duration = Duration::from_secs(3600);
+
+/// A command with one step in progress.
+pub(super) struct IndexDrop {
+    pub(super) request: Request,
+    step: DropStep,
+    /// Receives the replies to the steps.
+    session: Pipeline,
+    /// How often the current step has been submitted.
+    attempts: u32,
+}
+
+impl IndexDrop {
+    pub(super) fn start(on: &Local, writes: &mut Writes, request: Request) -> Self {
+        let mut started =
+            Self { request, step: DropStep::default(), session: Pipeline::default(), attempts: 0 };
+        started.submit_step(on, writes);
+        started
+    }
+
+    fn submit_step(&mut self, on: &Local, writes: &mut Writes) {
+        let Request { db, spec, conditions, .. } = self.request;
+        let args = self.step.command(self.request.args.as_args());
+        writes.push_command(on, write_in(&self.session), (conditions, db), spec.id, args.as_args());
+        self.attempts += 1;
+    }
+
+    /// Submits the next step if the current step has finished. Returns the client's reply after
+    /// the last step.
+    pub(super) fn poll(
+        &mut self,
+        on: &Local,
+        writes: &mut Writes,
+        cx: &mut Context<'_>,
+    ) -> Poll<Answer> {
+        while let Poll::Ready(answer) = self.session.poll_answer(cx) {
+            match answer {
+                Ok(reply) => {
+                    let Some(next) = DropStep::after(&reply) else { return Poll::Ready(Ok(reply)) };
+                    self.step = next;
+                    self.attempts = 0;
+                }
+                Err(error) if self.step == DropStep::default() => return Poll::Ready(Err(error)),
+                Err(Error::NotApplied { .. } | Error::Overloaded { .. })
+                    if self.attempts < ATTEMPTS_MAX => {}
+                Err(error) => return Poll::Ready(Err(interrupted(&error.to_string()))),
+            }
+            if on.now().since(self.request.since) > DURATION_MAX {
+                return Poll::Ready(Err(interrupted("it has run for an hour")));
+            }
+            self.submit_step(on, writes);
+        }
+        Poll::Pending
+    }
+}
+
+/// Earlier steps have deleted documents, so the error must not claim that nothing was applied.
+fn interrupted(cause: &str) -> Error {
+    Error::unknown(format!(
+        "FT.DROPINDEX may have deleted only some documents; repeat the command. Cause: {cause}"
+    ))
+}
