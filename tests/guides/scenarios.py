@@ -304,6 +304,14 @@ def cache(cluster: Cluster, page: Page) -> None:
     until("keys are evicted", lambda: re.search(r"evicted_keys:[1-9]", cluster.n1.redis("INFO stats")))
 
 
+def quota(cluster: Cluster, page: Page) -> None:
+    cluster.create()
+    cluster.run(page["shard split"].plus("--watch 1s"))
+    cluster.run(page["quota set"])
+    assert "2 GiB" in cluster.run(page["quota list"])
+    assert "mail:" not in cluster.run(page["quota remove"])
+
+
 def out_of_memory(cluster: Cluster, page: Page) -> None:
     cluster.create()
     fill_memory(cluster)
@@ -418,6 +426,7 @@ SCENARIOS = [
     Scenario(grow_by_slots, "scale", "Spread a database by hash slots"),
     Scenario(initial_shards, "scale"),
     Scenario(cache, "memory", "Run a cache"),
+    Scenario(quota, "memory", "Limit one application"),
     Scenario(out_of_memory, "memory", "Resolve out-of-memory errors"),
     Scenario(upgrade, "deploy", "Upgrade"),
     Scenario(users, "users", "Add a user", "Change or remove a user", "Rotate a password"),

@@ -173,9 +173,14 @@ impl Alarm {
 /// command raises the limit by only about a quarter, because the default limit is already three
 /// quarters of the host's memory.
 pub fn raising_memory(used: u64, limit: u64) -> String {
+    format!("`quorate config set max-memory {}`", raised_limit(used, limit))
+}
+
+/// Returns a round size that is at least a quarter above both `used` and `limit`.
+pub(crate) fn raised_limit(used: u64, limit: u64) -> String {
     let wanted = used.max(limit).saturating_mul(5) / 4;
     let step = (wanted.next_power_of_two() / 16).max(1 << 20);
-    format!("`quorate config set max-memory {}`", crate::size::show(wanted.next_multiple_of(step)))
+    crate::size::show(wanted.next_multiple_of(step))
 }
 
 #[cfg(test)]

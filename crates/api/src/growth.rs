@@ -7,7 +7,7 @@ use crate::prefix::Prefix;
 use crate::shards::{ShardId, Slots};
 use crate::size;
 
-/// An operator's request about shard splits. A change is acknowledged once the root group has
+/// An operator's request about the layout. A change is acknowledged once the root group has
 /// stored it, and is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
@@ -49,6 +49,13 @@ pub enum Order {
         is_forced: bool,
         /// Run the checks without changing anything.
         is_dry_run: bool,
+    },
+    /// Set or remove the memory quota of a namespace.
+    Quota {
+        /// One or more prefixes of the namespace.
+        prefixes: Vec<Prefix>,
+        /// The new quota, or `None` to remove the quota.
+        bytes: Option<u64>,
     },
 }
 

@@ -41,6 +41,7 @@ pub mod namespace;
 pub mod placement;
 pub mod policy;
 pub mod prefix;
+pub mod quota;
 pub mod reply;
 pub mod scope;
 pub mod search;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::growth::SplitProgress;
 use crate::prefix::Prefix;
+use crate::quota::Quotas;
 use crate::shards::{ShardId, ShardMap, Split};
 
 /// The role that a node should have in a shard.
@@ -109,6 +110,8 @@ pub struct LayoutStatus {
     pub obstacle: Option<String>,
     /// The resource usage of each node that has sent a report.
     pub loads: Vec<MachineLoad>,
+    /// The memory quotas of namespaces.
+    pub quotas: Quotas,
 }
 
 impl LayoutStatus {

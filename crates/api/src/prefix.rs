@@ -1,7 +1,7 @@
 //! Defines key prefixes, and a map that finds the longest prefix of a key. Namespaces and the list
 //! of caches are both sets of prefixes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::limits::{DATABASES, PREFIX_BYTES_MAX, PREFIXES_MAX};
@@ -87,6 +87,42 @@ impl Prefix {
             prefixes.push(Self::decode(&mut input)?);
         }
         input.is_empty().then_some(prefixes)
+    }
+
+    /// Returns the command line that applies `subcommand` to `prefixes`, quoted for a POSIX shell.
+    ///
+    /// # Errors
+    /// A command line cannot express these prefixes.
+    pub fn command(subcommand: &str, prefixes: &[Self]) -> Result<String, String> {
+        Ok(format!("quorate {subcommand} --{}", Self::flags(prefixes)?.join(" --")))
+    }
+
+    /// Returns the flags that select `prefixes`, without their dashes.
+    fn flags(prefixes: &[Self]) -> Result<Vec<String>, String> {
+        let databases = BTreeSet::from_iter(prefixes.iter().map(Self::db));
+        let mut flags = Vec::from_iter(databases.iter().map(|db| format!("database {db}")));
+        if prefixes.iter().all(|prefix| prefix.bytes().is_empty()) {
+            return Ok(flags);
+        }
+        if databases.len() > 1 {
+            return Err("one command can't name prefixes in several databases".to_owned());
+        }
+        if databases.contains(&0) {
+            flags.clear();
+        }
+        for prefix in prefixes {
+            if !prefix.bytes().iter().all(|byte| (b' '..=b'~').contains(byte)) {
+                return Err(format!("{prefix} is not printable ASCII: write the command yourself"));
+            }
+            let text = String::from_utf8_lossy(prefix.bytes());
+            let separator = if text.starts_with('-') { '=' } else { ' ' };
+            if text.chars().all(|it| it.is_ascii_alphanumeric() || ":_-./".contains(it)) {
+                flags.push(format!("prefix{separator}{text}"));
+            } else {
+                flags.push(format!("prefix{separator}'{}'", text.replace('\'', r"'\''")));
+            }
+        }
+        Ok(flags)
     }
 
     /// Formats the first few `prefixes` for a message.

@@ -266,6 +266,8 @@ pub struct Status {
     /// The effective memory limit for writes that add data, which is the smallest limit of all
     /// members.
     pub max_memory_bytes: u64,
+    /// True if versioned keys can still grow while Redis keys are at the memory limit.
+    pub has_versioned_reserve: bool,
     /// The eviction settings that apply when the memory limit is reached.
     pub eviction: crate::EvictionSettings,
     /// Whether this Raft group has a key that both the cache list and the policy allow to evict.

@@ -15,6 +15,7 @@ pub(crate) mod inspect;
 pub(crate) mod lists;
 pub(crate) mod member;
 pub(crate) mod prefixes;
+pub(crate) mod quota;
 pub(crate) mod recover;
 pub(crate) mod shard;
 pub(crate) mod shell;

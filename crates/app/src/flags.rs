@@ -20,6 +20,7 @@ mod inspect;
 mod member;
 #[cfg(test)]
 mod page;
+mod quota;
 mod recover;
 pub(crate) mod s3;
 mod serve;
@@ -141,6 +142,9 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     &cache::LIST,
     &cache::ADD,
     &cache::REMOVE,
+    &quota::LIST,
+    &quota::SET,
+    &quota::REMOVE,
     &config::SHOW,
     &config::SET,
     &config::RESET,
@@ -169,6 +173,7 @@ pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
     ("shard", "Shows, splits and moves the shards of a cluster"),
     ("cache", "Limits eviction to certain key prefixes or databases"),
+    ("quota", "Limits the memory of a key prefix or database"),
     ("config", "Shows and changes the settings of all members"),
     ("backup", "Creates, lists, verifies and restores backups, and searches the log archive"),
     ("inspect", "Shows the contents of a stopped node's data directory without modifying it"),

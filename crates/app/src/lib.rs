@@ -20,7 +20,7 @@ use std::process::ExitCode;
 
 use commands::{
     backup, cache, config, connection, data, doctor, export, health, import, inspect, member,
-    recover, shell, status, user, versioned,
+    quota, recover, shell, status, user, versioned,
 };
 use failure::Failure;
 
@@ -79,6 +79,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "recover" => recover::run(invocation.flags, &mut out),
         name if name.starts_with("member ") => member::run(table, invocation.flags, &mut out),
         name if name.starts_with("config ") => config::run(table, invocation.flags, &mut out),
+        name if name.starts_with("quota ") => quota::run(table, invocation.flags, &mut out),
         name if name.starts_with("cache ") => cache::run(table, invocation.flags, &mut out),
         name if name.starts_with("user ") => user::run(table, invocation.flags, &mut out),
         name if name.starts_with("connection ") => {

@@ -3,7 +3,7 @@
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::growth::Order;
 use quorate_api::prefix::Prefix;
-use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place};
+use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place, size};
 
 /// The record of a request; `None` for one that changes nothing and shows no data.
 pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
@@ -28,6 +28,10 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::SetPolicy(None) => change("policy", None).with("removed"),
         AdminRequest::SetLayout(_) => change("shards", None),
         AdminRequest::Balance { dry_run: false } => change("shards", None).with("balance"),
+        AdminRequest::Shards(Order::Quota { prefixes, bytes }) => {
+            let record = change("quota", None).on(prefixes.iter().map(Prefix::to_string));
+            record.with(bytes.map_or_else(|| "removed".to_owned(), size::show))
+        }
         AdminRequest::Shards(order) => change("shards", None).with(match order {
             Order::Grow { shards, is_forced: false } => format!("grow to {shards}"),
             Order::Grow { shards, is_forced: true } => format!("grow to {shards}, forced"),
@@ -39,6 +43,7 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
                 format!("grow {} to {shards}{forced}", Prefix::describe_all(prefixes))
             }
             Order::Show
+            | Order::Quota { .. }
             | Order::CheckGrow { .. }
             | Order::CheckSplit(_)
             | Order::Namespace { is_dry_run: true, .. } => return None,

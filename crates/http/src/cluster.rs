@@ -30,6 +30,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/cluster/transfer", post(transfer))
         .merge(crate::policy::routes())
         .merge(crate::caches::routes())
+        .merge(crate::quotas::routes())
         .merge(crate::shards::routes())
         .merge(crate::growth::routes())
 }

@@ -7,6 +7,7 @@ mod eviction;
 mod finding;
 mod placement;
 mod presentation;
+mod quotas;
 mod report;
 pub mod rules;
 mod shard;

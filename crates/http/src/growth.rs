@@ -151,7 +151,8 @@ fn is_dry_run(uri: &Uri) -> Result<bool, Problem> {
     Parameters::of(uri, &["dry_run"])?.is_on("dry_run")
 }
 
-async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
+/// Executes `order`, and responds without a body.
+pub(crate) async fn give(client: &Client, order: Order) -> Result<Response, Problem> {
     client.change(AdminRequest::Shards(order)).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }

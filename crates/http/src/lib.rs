@@ -47,6 +47,7 @@ mod plan;
 pub mod policy;
 mod prefix;
 mod query;
+mod quotas;
 mod rights;
 mod server;
 pub mod settings;

@@ -77,6 +77,7 @@ pub trait ShardStarter: std::fmt::Debug + Send + Sync {
 
 /// The state that the root group's member passes to the shard members on the same node.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct RootReport {
     /// The shard layout. `None` until the root group's member has received its state.
     pub layout: Option<Arc<Layout>>,
@@ -92,6 +93,10 @@ pub struct RootReport {
     /// The reason why the root group's member rejects clients, if it does.
     closed_reason: Option<String>,
     memory_bytes: u64,
+    /// True if the root group has versioned keys or leases.
+    has_versioned: bool,
+    /// True while the root group's member replays its log, and so may have an outdated layout.
+    is_replaying: bool,
     limit_versions: LimitVersions,
     format: u64,
     busy_reply_threshold: Duration,
@@ -246,6 +251,10 @@ impl Node {
             others: others.map(|(node, _, addr)| (replica.name_of(node), addr)).collect(),
             closed_reason: replica.why_closed_to_clients().map(str::to_owned),
             memory_bytes: replica.machine_memory_bytes(),
+            has_versioned: replica.has_versioned_data(),
+            is_replaying: replica
+                .group()
+                .is_none_or(|it| replica.applied() < it.committed_at_start()),
             limit_versions: health.gossip.machines.settings.versions,
             format: replica.format(),
             busy_reply_threshold: local.config.busy_reply_threshold,
@@ -361,6 +370,11 @@ impl Node {
         if replica.machine_memory_bytes() != root.memory_bytes {
             replica.limit_memory(root.memory_bytes);
             health.gossip.update_replica(replica);
+        }
+        replica.set_has_versioned(root.has_versioned);
+        // A quota that was raised long ago must not evict keys during the replay.
+        if let Some(layout) = root.layout.as_ref().filter(|_| !root.is_replaying) {
+            replica.set_quotas(&layout.quotas);
         }
         splits::follow_root(driver, root);
         if let Err(stop) = bootstrap_shard(driver, root) {

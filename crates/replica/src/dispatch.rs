@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::admission::demand::Demand;
 use crate::entry;
-use crate::propose::free_space::OVER_MEMORY;
+use crate::propose::free_space::memory_refusal;
 use crate::replica::Replica;
 use crate::session::{
     CommandKind, HeldCommand, Pipeline, ReadCost, Released, Turn, Waiter, bytes_of,
@@ -342,10 +342,9 @@ impl Replica {
         // `is_exceeded` is from the last tick, so check again: a FLUSHALL frees memory at once.
         if self.limit.is_exceeded
             && spec.needs_free_space_for(args)
-            && self.is_over_memory()
-            && !self.can_free_memory()
+            && let Some(why) = memory_refusal(self, spec)
         {
-            return Some(Ok(Reply::error(ErrorCode::Oom, OVER_MEMORY)));
+            return Some(Ok(Reply::error(ErrorCode::Oom, why)));
         }
         if args.iter_from(1).any(|arg| arg.len() > VALUE_BYTES_MAX) {
             return Some(Ok(Reply::err(

@@ -67,9 +67,11 @@ impl Replica {
     /// The causes for which this replica refuses writes at the moment, except the lack of a leader.
     ///
     /// Invariant: whatever can refuse writes for longer than a command waits is listed here.
+    /// The exception is a quota, which restricts one application on a healthy cluster.
     pub fn refusals(&self) -> AlarmKinds {
         let (now, patience, log) = (self.now(), self.settings.patience, self.log.borrow());
-        let is_over_memory = self.is_over_memory() && !self.can_free_memory();
+        let is_over_memory = (self.is_over_memory() && !self.can_free_memory())
+            || self.eviction.has_failed_lately(self);
         let is_full = self.lacks_space() || self.is_short_of_space() || self.takes_no_entries();
         let is_stalled = self.apply_queue.stalled_for(self).is_some()
             || (log.in_flight() > 0 && log.delay() > patience);
@@ -78,8 +80,7 @@ impl Replica {
         let is_busy = self.scripts.running_for(now) > Some(threshold.unwrap_or(patience));
         let mut kinds = AlarmKinds::default();
         kinds.add_if(AlarmKind::NotServing, self.trouble().is_some());
-        kinds
-            .add_if(AlarmKind::MemoryFull, is_over_memory || self.eviction.has_failed_lately(self));
+        kinds.add_if(AlarmKind::MemoryFull, is_over_memory && !self.is_limit_a_quota());
         kinds.add_if(AlarmKind::DiskFull, is_full);
         kinds.add_if(AlarmKind::DiskStalled, is_stalled && !is_full);
         kinds.add_if(AlarmKind::OpenFiles, log.is_short_of_files());
@@ -163,6 +164,7 @@ impl Replica {
         status.engine_waited_reads = engine.waited_reads;
         status.cold_reads = self.reads.deferred.cold;
         status.max_memory_bytes = self.memory_limit;
+        status.has_versioned_reserve = self.versioned_reserve_bytes() > 0;
         let databases = keyspace.databases().into_iter();
         status.databases = databases.map(|row| (row.db, row.keys, row.expiring)).collect();
         status.writes = self.machine.writes;

@@ -28,7 +28,7 @@ use crate::lanes::Lanes;
 use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
-use crate::memory_share::{Data, Level, MemoryPressure, MemoryShare, Neighbours};
+use crate::memory_share::{Data, KeyKinds, Level, MemoryPressure, MemoryShare, Neighbours};
 use crate::observer::Observer;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
@@ -82,6 +82,7 @@ pub struct Local {
     pub(crate) views_bytes_max: u64,
     /// Only with shards.
     pub(crate) memory_share: Option<MemoryShare>,
+    pub(crate) key_kinds: KeyKinds,
     pub(crate) disk_share: DiskShare,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
@@ -569,6 +570,9 @@ impl Local {
         // One shard may have most data, and then its snapshot holds most of the evicted values.
         let part = self.settings.share.of_u64(whole).max(self.memory_limit / RESERVE_SHARE);
         self.memory_reserve = if evicts { part } else { whole };
+        if evicts {
+            self.evict_at_quota();
+        }
     }
 
     /// The other members of its process, if it has shards.
@@ -619,9 +623,9 @@ impl Local {
         }
     }
 
-    /// True when the data takes more than the member with the least memory may use.
+    /// True when the data takes more than the member with the least memory allows Redis keys.
     pub(crate) fn is_over_memory(&self) -> bool {
-        let Level { used, limit, .. } = self.level();
+        let (Level { used, limit, .. }, _) = self.level_of_redis_keys(self.level());
         used > limit
     }
 

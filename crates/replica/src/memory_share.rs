@@ -11,9 +11,11 @@
 
 mod parts;
 mod profile;
+mod quota;
 mod sampling;
 #[cfg(test)]
 mod tests;
+mod versioned;
 
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ use quorate_env::Mono;
 use self::parts::{Claims, Holding, Part};
 pub(crate) use self::profile::Profile;
 use self::sampling::Sampling;
+pub(crate) use self::versioned::KeyKinds;
 use crate::line::Line;
 use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedScale};
@@ -159,6 +162,16 @@ impl Level {
     pub(crate) fn own(used: u64, limit: u64) -> Self {
         Self { used, limit, free: limit.saturating_sub(used) }
     }
+
+    /// Returns the level under a limit that is `bytes` lower. The member keeps its fraction of the
+    /// free memory.
+    fn lowered_by(self, bytes: u64) -> Self {
+        let limit = self.limit.saturating_sub(bytes);
+        let [before, after] =
+            [self.limit, limit].map(|it| u128::from(it.saturating_sub(self.used)));
+        let free = (u128::from(self.free) * after).div_ceil(before.max(1));
+        Self { used: self.used, limit, free: u64::try_from(free).unwrap_or(self.free) }
+    }
 }
 
 /// One member's place among its neighbours.
@@ -172,6 +185,8 @@ pub(crate) struct MemoryShare {
     pub(crate) eviction_bytes: u64,
     /// True for a shard that has no key to evict, while other shards can evict keys for it.
     pub(crate) relies_on_neighbours: bool,
+    /// This shard's part of the quota of its namespace.
+    quota_bytes: Option<u64>,
     /// Its last limit, while it leads and evicts.
     granted_bytes: Option<u64>,
     /// With the disk engine and eviction: what the data take on the members that have them in
@@ -212,6 +227,7 @@ impl MemoryShare {
             sampling: Sampling::NotStarted,
             eviction_bytes: limit_bytes,
             relies_on_neighbours: false,
+            quota_bytes: None,
             granted_bytes: None,
             told_bytes: None,
             is_root,

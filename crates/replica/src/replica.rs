@@ -38,6 +38,7 @@ use crate::lanes::Lanes;
 use crate::links::Links;
 use crate::listeners::Listeners;
 use crate::local::{Leavers, Local};
+use crate::memory_share::KeyKinds;
 use crate::propose::draft::Draft;
 use crate::propose::free_space::DataLimit;
 use crate::read::reads::Reads;
@@ -183,6 +184,7 @@ impl Replica {
             memory_reserve: 0,
             views_bytes_max: 0,
             memory_share: None,
+            key_kinds: KeyKinds::default(),
             disk_share: DiskShare::new(start.volume, engine.stats().disk_bytes, now),
             log,
             group: None,

@@ -9,6 +9,7 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::placement::Move;
 use quorate_api::prefix::Prefix;
+use quorate_api::quota::Quotas;
 pub use quorate_api::shards::Ownership;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_consensus::NodeId;
@@ -24,6 +25,8 @@ const SHARD: u8 = 2;
 /// The same records with namespaces, which need cluster format 5.
 const ROOT_WITH_NAMESPACES: u8 = 3;
 const SHARD_WITH_NAMESPACES: u8 = 4;
+/// The record of a root with namespaces and quotas, which needs cluster format 6.
+const ROOT_WITH_QUOTAS: u8 = 5;
 /// The first cluster format with [`Layout::initial_format`].
 const RECORDED_FORMAT_MIN: u64 = 5;
 
@@ -59,6 +62,8 @@ pub struct Layout {
     pub moves: Vec<Move>,
     /// The machines that are to be emptied, and then removed.
     pub leaving: Vec<u64>,
+    /// The memory quotas of namespaces.
+    pub quotas: Quotas,
 }
 
 /// What is to become of a split.
@@ -84,10 +89,15 @@ impl Layout {
     /// Its bytes, in the record and in the entry that changes it.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
-        if self.is_slots_only() {
+        if self.is_slots_only() && self.quotas.is_empty() {
             out.push(ROOT);
         } else {
-            out.push(ROOT_WITH_NAMESPACES);
+            if self.quotas.is_empty() {
+                out.push(ROOT_WITH_NAMESPACES);
+            } else {
+                out.push(ROOT_WITH_QUOTAS);
+                put_quotas(&mut out, &self.quotas);
+            }
             put_bytes(&mut out, &self.map.encode_namespaces());
             put_bytes(&mut out, &Prefix::encode_all(&self.wanted_prefixes));
         }
@@ -165,6 +175,7 @@ impl Layout {
             moves: (0..reader.count(5)?).map(|_| read_move(reader)).collect::<Result<_, _>>()?,
             leaving: (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?,
             initial_format: if reader.left() == 0 { None } else { Some(reader.varint()?) },
+            quotas: Quotas::new(),
         })
     }
 }
@@ -225,6 +236,10 @@ impl ShardRecord {
         let record = match reader.u8()? {
             ROOT => Self::Root(Arc::new(Layout::read(reader, false)?)),
             ROOT_WITH_NAMESPACES => Self::Root(Arc::new(Layout::read(reader, true)?)),
+            ROOT_WITH_QUOTAS => {
+                let quotas = read_quotas(reader)?;
+                Self::Root(Arc::new(Layout { quotas, ..Layout::read(reader, true)? }))
+            }
             SHARD => Self::Shard(Ownership {
                 shard: ShardId(read_u16(reader)?),
                 slots: read_slots(reader)?,
@@ -250,6 +265,23 @@ fn put_slots(out: &mut Vec<u8>, slots: &Slots) {
         put_varint(out, (*range.start()).into());
         put_varint(out, (*range.end()).into());
     }
+}
+
+fn put_quotas(out: &mut Vec<u8>, quotas: &Quotas) {
+    put_varint(out, quotas.len() as u64);
+    for (namespace, bytes) in quotas {
+        out.push(namespace.number());
+        put_varint(out, *bytes);
+    }
+}
+
+fn read_quotas(reader: &mut Reader) -> Result<Quotas, DecodeError> {
+    let mut quotas = Quotas::new();
+    for _ in 0..reader.count(2)? {
+        let namespace = NamespaceId::new(reader.u8()?.into()).ok_or(DecodeError::Range)?;
+        quotas.insert(namespace, reader.varint()?);
+    }
+    Ok(quotas)
 }
 
 fn put_names(out: &mut Vec<u8>, names: &[String]) {
@@ -350,6 +382,19 @@ mod tests {
         assert_eq!(new, [&old[..], &[5]].concat());
         assert_eq!(Layout::decode(old).unwrap().initial_format, None);
         assert_eq!(Layout::decode(new).unwrap().initial_format, Some(5));
+    }
+
+    #[test]
+    fn quotas_precede_the_fields_of_a_layout_with_namespaces() {
+        let wanted_prefixes = vec![Prefix::new(3, "").unwrap()];
+        let plain = Layout { wanted_prefixes, ..Layout::default() };
+        let quotas = Quotas::from([(NamespaceId::new(2).unwrap(), 1 << 21)]);
+        let layout = Layout { quotas, ..plain.clone() };
+        assert_eq!(
+            layout.encode(),
+            [&[5, 1, 2, 0x80, 0x80, 0x80, 1], &plain.encode()[1..]].concat()
+        );
+        assert_eq!(*Layout::decode(layout.encode()).unwrap(), layout);
     }
 
     #[test]

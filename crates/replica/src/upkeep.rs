@@ -51,6 +51,7 @@ impl Replica {
         on.count_arriving(self.receiver.arriving.map_or(0, |(bytes, _)| bytes));
         on.sample_coldness();
         on.tell_neighbours();
+        on.note_key_kinds();
         self.limit.watch(on);
         self.limit.size_tables(on, writes);
         self.eviction.on_tick(on, writes);

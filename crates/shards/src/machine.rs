@@ -27,6 +27,7 @@ mod members;
 mod moves;
 mod overview;
 mod placement;
+mod quotas;
 mod reconcile;
 mod reconfigure;
 mod release;

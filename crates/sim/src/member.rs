@@ -245,6 +245,10 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
             is_forced: true,
             is_dry_run: false,
         }),
+        ["QUOTA", size, ref prefixes @ ..] => AdminRequest::Shards(Order::Quota {
+            prefixes: prefixes.iter().copied().map(parse_prefix).collect::<Option<_>>()?,
+            bytes: if size == "NONE" { None } else { Some(quorate_api::size::parse(size).ok()?) },
+        }),
         ["CANCEL"] => AdminRequest::Shards(Order::Cancel),
         ["ADOPT"] => AdminRequest::Shards(Order::Adopt),
         ["BALANCE"] => AdminRequest::Balance { dry_run: false },

@@ -2,6 +2,7 @@
 //! keys `b`, `bar`, `foo` and `a` belong to shards 1 to 4, respectively.
 
 mod namespaces;
+mod quotas;
 mod splits;
 
 use std::fs;

@@ -3,6 +3,8 @@
 
 use super::{Figures, Kind, Value};
 use crate::counters::COUNTERS;
+use crate::prefix::Prefix;
+use crate::quota::{QuotaState, QuotaUsage};
 use crate::shards::{ShardId, ShardStatus};
 use crate::status::{Role, Status};
 
@@ -37,6 +39,7 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
     if status.shards.is_empty() {
         return;
     }
+    quotas(figures, status);
     for (name, help, _) in PARTS {
         figures.begin(name, Kind::Gauge, help);
     }
@@ -65,6 +68,24 @@ pub(super) fn describe(figures: &mut Figures, status: &Status) {
             }
         }
     }
+}
+
+fn quotas(figures: &mut Figures, status: &Status) {
+    let quotas = status.quotas();
+    let mut gauge = |name, help, read: fn(&QuotaUsage) -> u64| {
+        figures.begin(name, Kind::Gauge, help);
+        for (namespace, prefixes, usage) in &quotas {
+            // Kubernetes' service discovery already uses the label `namespace`.
+            let (number, keys) = (namespace.to_string(), Prefix::describe_all(prefixes));
+            figures.labelled(&[("namespace_id", &number), ("keys", &keys)], read(usage));
+        }
+    };
+    let help = "Memory quota of each namespace that has a quota.";
+    gauge("quota_bytes", help, |usage| usage.quota_bytes);
+    let help = "Memory that counts against each namespace's quota.";
+    gauge("quota_used_bytes", help, |usage| usage.used_bytes);
+    let help = "1 if a shard of the namespace rejects writes because of the quota.";
+    gauge("quota_full", help, |usage| (usage.state == QuotaState::Full).into());
 }
 
 fn layout(figures: &mut Figures, status: &Status) {

@@ -8,7 +8,7 @@ const TASKS: [(&str, &[&str]); 7] = [
     ("Setup commands", &["demo", "serve", "connection"]),
     ("Data commands", &["get", "set", "del", "keys", "shell", "watch", "lock", "locks", "leases"]),
     ("Monitoring commands", &["status", "doctor", "health", "slowlog", "clients"]),
-    ("Administration commands", &["member", "user", "config", "cache", "shard"]),
+    ("Administration commands", &["member", "user", "config", "cache", "quota", "shard"]),
     ("Backup and migration commands", &["backup", "import", "export"]),
     ("Disaster recovery commands", &["inspect", "recover"]),
     ("Other commands", &["completions", "man", "help"]),

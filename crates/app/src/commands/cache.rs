@@ -11,7 +11,7 @@ use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
-use crate::commands::prefixes::{PrefixArgs, from_json, to_json};
+use crate::commands::prefixes::{from_json, selected, to_json};
 use crate::commands::shard::changes::{CHANGES, shard_map};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
@@ -45,14 +45,6 @@ pub(crate) fn run(
         };
         show(&ask(&cluster, line, &body).await?, output, out)
     })
-}
-
-fn selected(layers: &Layers) -> Result<Vec<Prefix>, Failure> {
-    let prefixes = PrefixArgs::of(layers).prefixes()?;
-    if prefixes.is_empty() {
-        return Err(Failure::usage("no keys are selected: pass --prefix or --database"));
-    }
-    Ok(prefixes)
 }
 
 async fn remove(

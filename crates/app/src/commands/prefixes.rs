@@ -68,6 +68,18 @@ impl<'a> PrefixArgs<'a> {
     }
 }
 
+/// Returns the prefixes of a command that requires `--prefix` or `--database`.
+///
+/// # Errors
+/// Both flags are missing, or a value is invalid.
+pub(crate) fn selected(layers: &Layers) -> Result<Vec<Prefix>, Failure> {
+    let prefixes = PrefixArgs::of(layers).prefixes()?;
+    if prefixes.is_empty() {
+        return Err(Failure::usage("no keys are selected: pass --prefix or --database"));
+    }
+    Ok(prefixes)
+}
+
 /// Returns `prefixes` as a list of objects such as `{"database": 0, "prefix": "cache:"}`.
 pub(crate) fn to_json(prefixes: &[Prefix]) -> Value {
     let object = |prefix: &Prefix| {

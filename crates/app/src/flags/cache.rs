@@ -6,7 +6,7 @@ use super::shared::{
 };
 use super::table::{CommandTable, Family};
 
-const CONNECTION: Family = Family {
+pub(super) const CONNECTION: Family = Family {
     heading: "Connection",
     flags: &[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY],
 };

@@ -19,10 +19,16 @@ use crate::wire::Wire;
 const DISARM_TIME: Duration = Duration::from_millis(3500);
 const DISARM_PAUSE: Duration = Duration::from_millis(100);
 
+/// Returns true if the memory is full for versioned keys, and not only for Redis keys.
+fn is_out_of_memory(status: &quorate_api::Status) -> bool {
+    status.is_over_memory() && !status.has_versioned_reserve
+}
+
 /// The members that lack space, if writes through this node are refused for that.
 fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
     let is_of_space = |alarm: &&Alarm| {
-        matches!(alarm.kind, AlarmKind::MemoryFull | AlarmKind::DiskFull)
+        let is_of_memory = alarm.kind == AlarmKind::MemoryFull && !status.has_versioned_reserve;
+        (is_of_memory || alarm.kind == AlarmKind::DiskFull)
             && alarm.scope != AlarmScope::OtherNodes
             && alarm.is_in_root()
     };
@@ -30,7 +36,7 @@ fn without_space(status: &quorate_api::Status) -> BTreeSet<u64> {
     let members = status.members.iter().filter(|member| names.contains(&&member.id));
     let mut members = BTreeSet::from_iter(members.map(|member| member.node));
     // An alarm follows its cause by a moment.
-    if members.is_empty() && (status.is_over_memory() || status.read_only.is_some()) {
+    if members.is_empty() && (is_out_of_memory(status) || status.read_only.is_some()) {
         members.insert(status.node);
     }
     members
@@ -83,7 +89,7 @@ async fn disarm(
         status = call.server.api.status();
     }
     let is_still_full = |alarm: &Alarm| alarm.kind == AlarmKind::DiskFull;
-    if status.is_over_memory() || status.alarms.iter().any(is_still_full) {
+    if is_out_of_memory(&status) || status.alarms.iter().any(is_still_full) {
         let text = "the NOSPACE alarm clears automatically when space is available: delete keys \
                     and compact, or raise the memory limit";
         return Err(Status::new(Code::FailedPrecondition, text));

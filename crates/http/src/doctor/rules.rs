@@ -21,6 +21,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     findings.extend(super::presentation::findings(answered));
     findings.extend(super::shards::findings(from, answered));
+    findings.extend(super::quotas::findings(answered));
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "key expiry is suspended, because an import has not finished";
         let advice = "let `quorate import` finish. If the import was abandoned, or this data was \

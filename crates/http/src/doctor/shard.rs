@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::quota::{QuotaState, QuotaUsage};
 use quorate_api::shards::{ShardId, ShardStatus, by_cause, name_groups};
 use quorate_api::{Figures, Status};
 
@@ -17,6 +18,8 @@ pub struct Shard {
     pub slots: String,
     /// Names its namespace, as in `database 3`, if the cluster has namespaces.
     pub namespace_label: Option<String>,
+    /// The quota of the entire namespace. Only the first shard of a namespace reports the quota.
+    pub quota: Option<QuotaUsage>,
     /// Its keys.
     pub keys: u64,
     /// The size of its data: in memory, or with the disk engine in its files.
@@ -42,10 +45,12 @@ impl Shard {
     pub(super) fn of(root: &Status, status: &ShardStatus) -> Self {
         let ShardStatus { shard, slots, known, .. } = status;
         let placement = root.layout.as_ref().and_then(|layout| layout.voters_of(*shard));
+        let is_first = status.namespace.first_shard() == *shard;
         Self {
             shard: *shard,
             slots: slots.to_string(),
             namespace_label: root.namespace_label(status),
+            quota: is_first.then(|| root.quota_of(status.namespace)).flatten(),
             keys: known.keys(),
             data_bytes: known.data_bytes(),
             disk_bytes: known.disk_bytes(),
@@ -76,7 +81,7 @@ impl Shard {
 
     fn parse(shard: ShardId, text: &str, id: &str) -> Option<Self> {
         let own = Report { id: id.to_owned(), ..Report::parse(text)? };
-        let mut shard = Self { shard, own, ..Self::default() };
+        let mut shard = Self { shard, own, quota: parse_quota(text), ..Self::default() };
         for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
             match name {
                 "slots" => value.clone_into(&mut shard.slots),
@@ -135,6 +140,17 @@ impl Shard {
                 .then(|| format!("does not serve clients: {trouble}"))
         }
     }
+}
+
+/// Reads the quota from the lines of one shard.
+fn parse_quota(text: &str) -> Option<QuotaUsage> {
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    Some(QuotaUsage {
+        quota_bytes: field("namespace_quota_bytes:")?.parse().ok()?,
+        used_bytes: field("namespace_used_bytes:")?.parse().ok()?,
+        state: QuotaState::from_name(field("namespace_quota_state:")?)?,
+        remedy: field("namespace_quota_remedy:")?.to_owned(),
+    })
 }
 
 impl Report {

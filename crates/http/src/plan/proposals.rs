@@ -138,7 +138,10 @@ impl Planner<'_> {
                         separate an application, give it a prefix or another database"
                 .to_owned());
         }
-        let flags = flags(prefixes)?.join(" --");
+        let command = match shards {
+            1 => Prefix::command("shard split", prefixes)?,
+            _ => Prefix::command(&format!("shard grow {shards}"), prefixes)?,
+        };
         let total = self.shards + shards - usize::from(existing.is_some());
         if total > SHARDS_MAX {
             return Err(format!("a cluster can have at most {SHARDS_MAX} shards"));
@@ -147,10 +150,7 @@ impl Planner<'_> {
             self.map = self.after_split(prefixes, shards)?;
         }
         self.shards = total;
-        Ok(match shards {
-            1 => format!("quorate shard split --{flags}"),
-            _ => format!("quorate shard grow {shards} --{flags}"),
-        })
+        Ok(command)
     }
 
     /// Plans the split, and checks the other groups, whose prefixes can lie under `prefixes`.
@@ -168,32 +168,4 @@ impl Planner<'_> {
         }
         Ok(after)
     }
-}
-
-/// Returns the flags that select `prefixes`, without their dashes and quoted for a POSIX shell.
-fn flags(prefixes: &[Prefix]) -> Result<Vec<String>, String> {
-    let databases = BTreeSet::from_iter(prefixes.iter().map(Prefix::db));
-    let mut flags = Vec::from_iter(databases.iter().map(|db| format!("database {db}")));
-    if prefixes.iter().all(|prefix| prefix.bytes().is_empty()) {
-        return Ok(flags);
-    }
-    if databases.len() > 1 {
-        return Err("one command can't name prefixes in several databases".to_owned());
-    }
-    if databases.contains(&0) {
-        flags.clear();
-    }
-    for prefix in prefixes {
-        if !prefix.bytes().iter().all(|byte| (b' '..=b'~').contains(byte)) {
-            return Err(format!("{prefix} is not printable ASCII: write the command yourself"));
-        }
-        let text = String::from_utf8_lossy(prefix.bytes());
-        let separator = if text.starts_with('-') { '=' } else { ' ' };
-        if text.chars().all(|it| it.is_ascii_alphanumeric() || ":_-./".contains(it)) {
-            flags.push(format!("prefix{separator}{text}"));
-        } else {
-            flags.push(format!("prefix{separator}'{}'", text.replace('\'', r"'\''")));
-        }
-    }
-    Ok(flags)
 }

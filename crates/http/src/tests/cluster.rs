@@ -221,3 +221,25 @@ fn orders_about_shards_reach_the_node_and_wrong_ones_do_not() {
     let orders = [check, grow, Order::Split("7".parse().unwrap()), Order::Cancel, Order::Adopt];
     assert_eq!(world.node.administered, orders.map(AdminRequest::Shards));
 }
+
+#[test]
+fn only_valid_changes_of_quotas_reach_the_node() {
+    use quorate_api::growth::Order;
+
+    let mut world = World::new();
+    for (path, body, status) in [
+        ("set", r#"{"prefixes":[{"database":3}]}"#, 400),
+        ("set", r#"{"prefixes":[{"database":3}],"quota_bytes":200}"#, 400),
+        ("set", r#"{"prefixes":[],"quota_bytes":2000000}"#, 400),
+        ("set?dry_run=true", r#"{"prefixes":[{"database":3}],"quota_bytes":2000000}"#, 400),
+        ("remove", r#"{"prefixes":[{"database":3}],"quota_bytes":2000000}"#, 400),
+        ("set", r#"{"prefixes":[{"database":3}],"quota_bytes":2000000}"#, 204),
+        ("remove", r#"{"prefixes":[{"database":3}]}"#, 204),
+    ] {
+        let answer = world.post(&format!("POST /v1/cluster/quotas/{path}"), body);
+        assert_eq!(answer.status, status, "{path} {body}");
+    }
+    let prefixes = vec![quorate_api::prefix::Prefix::new(3, "").unwrap()];
+    let request = |bytes| AdminRequest::Shards(Order::Quota { prefixes: prefixes.clone(), bytes });
+    assert_eq!(world.node.administered, [Some(2_000_000), None].map(request));
+}

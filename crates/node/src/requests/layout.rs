@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::placement::LayoutStatus;
+use quorate_api::quota::QUOTAS_FORMAT;
 use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::{Change, MemberChange};
@@ -39,6 +40,17 @@ pub(crate) fn lack_of_namespaces(replica: &Replica) -> Option<String> {
         format!(
             "a split by prefix or database requires cluster format {NAMESPACES_FORMAT}, but the \
              cluster uses format {}: upgrade all members first",
+            replica.format()
+        )
+    })
+}
+
+/// Returns an error message if the cluster format is too old for quotas.
+pub(crate) fn lack_of_quotas(replica: &Replica) -> Option<String> {
+    (replica.format() < QUOTAS_FORMAT).then(|| {
+        format!(
+            "quotas require cluster format {QUOTAS_FORMAT}, but the cluster uses format {}: \
+             upgrade all members first",
             replica.format()
         )
     })
@@ -112,6 +124,11 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
     };
     if !layout.is_slots_only()
         && let Some(why) = lack_of_namespaces(replica)
+    {
+        return Action::Respond(refused(why));
+    }
+    if !layout.quotas.is_empty()
+        && let Some(why) = lack_of_quotas(replica)
     {
         return Action::Respond(refused(why));
     }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use crate::driver::Driver;
 use crate::health::machines::Obstacles;
 use crate::node::Node;
-use crate::requests::layout::{lack_of_format, lack_of_namespaces};
+use crate::requests::layout::{lack_of_format, lack_of_namespaces, lack_of_quotas};
 
 impl Node {
     /// Makes this member share the process's resource limits with the other local members until it
@@ -62,6 +62,11 @@ impl Node {
     /// sending such a layout, because a leader that runs an older version could not decode it.
     pub fn lack_of_namespaces(&self) -> Option<String> {
         self.with(|it| lack_of_namespaces(&it.replica))
+    }
+
+    /// Like [`Node::lack_of_namespaces`], for a layout with quotas.
+    pub fn lack_of_quotas(&self) -> Option<String> {
+        self.with(|it| lack_of_quotas(&it.replica))
     }
 
     /// Estimates the size of the Redis keys that eviction must keep, from a sample.

@@ -68,8 +68,8 @@ impl Catalog {
         [split::RECORD, split::FORKED].iter().try_for_each(|name| keyspace.system_delete(name))
     }
 
-    /// Like [`Catalog::settle`] for the root group, whose layout then consists only of `map`. An
-    /// empty map removes the layout.
+    /// Like [`Catalog::settle`] for the root group, whose layout then consists only of `map` and
+    /// the quotas of its namespaces. An empty map removes the layout.
     pub(crate) fn settle_root(
         &mut self,
         keyspace: &mut Keyspace,
@@ -89,7 +89,9 @@ impl Catalog {
         }
         // Future splits take their numbers from this version, and must exceed every shard's.
         let version = map.owners().iter().map(|owner| u64::from(owner.version)).fold(1, u64::max);
-        let layout = Layout { version, map: Arc::new(map.clone()), ..Layout::default() };
+        let mut quotas = self.layout().map(|layout| layout.quotas.clone()).unwrap_or_default();
+        quotas.retain(|namespace, _| map.shards_in(*namespace, 0).next().is_some());
+        let layout = Layout { version, map: Arc::new(map.clone()), quotas, ..Layout::default() };
         self.set_shards(keyspace, ShardRecord::Root(Arc::new(layout)))
     }
 

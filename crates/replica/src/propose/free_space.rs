@@ -8,8 +8,12 @@
 //! Below the limit, any write may start. Above the limit, a write may start only if it first
 //! removes data, as the script of a job queue worker does. No write may leave the data size above
 //! the ceiling.
+//!
+//! A shard's quota is a second limit with its own reserve, and an entry must fit under both.
 
-use quorate_api::{CommandId, command};
+use quorate_api::command::Family;
+use quorate_api::quota::QUOTA_BYTES_MIN;
+use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
@@ -22,7 +26,10 @@ use crate::write::batch::Writes;
 use crate::write::writes::FULL;
 
 /// The error text for a write that would grow data that are at their limit, as Redis has it.
-pub(crate) const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
+const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
+/// The error text at a quota. It starts with [`OVER_MEMORY`], which some clients search for.
+const OVER_QUOTA: &str = "command not allowed when used memory > 'maxmemory'. The namespace of \
+    these keys has reached its quota: see `quorate quota list`.";
 
 /// A trial may always hold this much, or a full store could not move its largest values.
 const TRIAL_BYTES_MIN: u64 = 2 * quorate_api::limits::VALUE_BYTES_MAX as u64;
@@ -35,6 +42,8 @@ pub(crate) struct FreeSpace {
     /// 0: the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
+    /// What writes of versioned keys may take, even if the two amounts above are smaller.
+    pub(crate) for_versioned: u64,
     /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
     /// What this node can hold while it tries or applies the entry.
@@ -46,12 +55,13 @@ pub(crate) struct FreeSpace {
 /// Tracks the size of the data against the memory limit and the disk.
 #[derive(Debug, Default)]
 pub(crate) struct DataLimit {
-    /// At the last tick, the data took more than the memory limit.
+    /// At the last tick, the data took more than the memory limit or a quota.
     pub(crate) is_exceeded: bool,
-    /// Where the reserves of memory and disk begin: at the smallest size that the data have had
-    /// since they went beyond that limit. So workers have a reserve even after the limit was
+    /// Where the reserves of memory, quota and disk begin: at the smallest size that the data have
+    /// had since they went beyond that limit. So workers have a reserve even after the limit was
     /// lowered.
     memory: Option<u64>,
+    quota: Option<u64>,
     disk: Option<u64>,
     /// When the limit of the system's tables was last proposed.
     tables_at: Option<Mono>,
@@ -59,6 +69,27 @@ pub(crate) struct DataLimit {
 
 fn lowest(low: Option<u64>, bytes: u64) -> u64 {
     low.map_or(bytes, |low| low.min(bytes))
+}
+
+/// Returns where the reserve above `level` begins, given where the reserve began `before`.
+fn reserve_start(before: Option<u64>, level: Level, reserve: u64) -> Option<u64> {
+    let Level { used, limit, .. } = level;
+    // If one entry has just filled the reserve, the reserve still begins at the limit. Otherwise a
+    // second one would open beyond it.
+    let is_in_reserve = before.is_none() && used <= limit.saturating_add(reserve);
+    (used > limit).then(|| if is_in_reserve { limit } else { lowest(before, used) })
+}
+
+/// Returns the error text if the data leave no memory for the command `spec`, which adds data.
+pub(crate) fn memory_refusal(on: &Local, spec: &Spec) -> Option<&'static str> {
+    let has_reserve = spec.family == Family::Versioned && on.versioned_reserve_bytes() > 0;
+    if has_reserve || on.can_free_memory() {
+        None
+    } else if on.is_over_quota() {
+        Some(OVER_QUOTA)
+    } else {
+        on.is_over_memory().then_some(OVER_MEMORY)
+    }
 }
 
 impl FreeSpace {
@@ -142,42 +173,54 @@ impl Bounds {
 impl DataLimit {
     /// On each tick: compares what the data take with the limits.
     pub(crate) fn watch(&mut self, on: &Local) {
-        let level = on.level();
-        self.is_exceeded = level.used > level.limit;
-        self.note(on, level);
+        self.is_exceeded = on.is_over_memory() || on.is_over_quota();
+        self.note(on, on.level(), on.quota_level());
     }
 
-    fn note(&mut self, on: &Local, Level { used, limit, .. }: Level) {
-        // If one entry has just filled the reserve, the reserve still begins at the limit.
-        // Otherwise a second one would open beyond it.
-        let is_in_reserve =
-            self.memory.is_none() && used <= limit.saturating_add(on.memory_reserve);
-        self.memory =
-            (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
-        self.disk = on.is_disk_full().then(|| lowest(self.disk, used));
+    fn note(&mut self, on: &Local, level: Level, quota: Option<Level>) {
+        self.memory = reserve_start(self.memory, level, on.memory_reserve);
+        self.quota = quota.and_then(|it| reserve_start(self.quota, it, local::reserve(it.limit)));
+        self.disk = on.is_disk_full().then(|| lowest(self.disk, level.used));
+    }
+
+    /// Lowers `space` to what `quota` permits after the `proposed` bytes.
+    fn keep_to_quota(&self, space: &mut FreeSpace, quota: Level, proposed: u64) {
+        let start = self.quota.unwrap_or(0).max(quota.limit);
+        let ceiling = start.saturating_add(local::reserve(quota.limit));
+        let below_ceiling = ceiling.saturating_sub(quota.used.saturating_add(proposed));
+        space.below_ceiling = space.below_ceiling.min(below_ceiling);
+        let below_limit = quota.free.saturating_sub(proposed);
+        if below_limit <= space.below_limit {
+            (space.below_limit, space.why) = (below_limit, OVER_QUOTA);
+        }
     }
 
     /// What the next entry may take. `evicts`: eviction lets the next entry grow the data.
     pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
-        let (level @ Level { used, limit, free }, reserve) = (on.level(), on.memory_reserve);
+        let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
-        self.note(on, level);
+        self.note(on, level, quota);
         let proposed = writes.proposed_bytes();
-        let taken = used.saturating_add(proposed);
-        let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve);
+        let taken = level.used.saturating_add(proposed);
+        let ceiling = self.memory.unwrap_or(0).max(level.limit).saturating_add(reserve);
+        let (Level { free, .. }, reserved) = on.level_of_redis_keys(level);
         let mut space = FreeSpace {
             below_limit: free.saturating_sub(proposed),
-            below_ceiling: ceiling.saturating_sub(taken),
+            below_ceiling: ceiling.saturating_sub(reserved).saturating_sub(taken),
+            for_versioned: on.versioned_reserve_bytes().saturating_sub(proposed),
             memory: on.spare_bytes().max(TRIAL_BYTES_MIN),
             evictable: 0,
             why: OVER_MEMORY,
         };
+        if let Some(quota) = quota {
+            self.keep_to_quota(&mut space, quota, proposed);
+        }
         // Eviction takes back what the entry adds, and the next one waits for that if necessary.
         if evicts && on.can_free_memory() {
             space.below_limit = space.below_limit.max(reserve / 2);
             space.below_ceiling = space.below_ceiling.max(reserve);
             // One request may be as large as without shards, because the other shards evict too.
-            let whole = on.smallest_memory_bytes();
+            let whole = on.smallest_memory_bytes().min(quota.map_or(u64::MAX, |it| it.limit));
             space.evictable = (whole / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64)
                 + local::reserve(whole).saturating_sub(reserve);
         }
@@ -185,6 +228,7 @@ impl DataLimit {
             let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
             (space.below_limit, space.evictable, space.why) = (0, 0, FULL);
+            space.for_versioned = 0;
         }
         space
     }
@@ -193,7 +237,10 @@ impl DataLimit {
     pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
         // A share moves with the data of other shards, and a table that shrinks loses records.
         let steady = on.memory_share.as_ref().map(MemoryShare::steady_part);
-        if let Some(bytes) = on.keyspace().limit_to_store(steady.unwrap_or(on.memory_limit)) {
+        // The tables count against a quota, and must not fill the quota on their own.
+        let quota = on.quota_level().map_or(u64::MAX, |quota| quota.limit.max(QUOTA_BYTES_MIN));
+        let limit = steady.unwrap_or(on.memory_limit).min(quota);
+        if let Some(bytes) = on.keyspace().limit_to_store(limit) {
             writes.push_setting(
                 on,
                 &mut self.tables_at,

@@ -143,6 +143,7 @@ pub(crate) fn make_entry(
                 user: None,
                 scope: None,
                 growth: 0,
+                versioned_bytes: 0,
                 stopwatch: inputs.lane_since.map(|(clock, _)| Stopwatch::start(clock)),
                 took: Vec::new(),
             };
@@ -208,6 +209,8 @@ struct Run<'a, 's, 'c, 't> {
     scope: Option<FullScope>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
+    /// [`FreeSpace::for_versioned`] if the current part uses only versioned keys, and otherwise 0.
+    versioned_bytes: u64,
     stopwatch: Option<Stopwatch<'c>>,
     took: Vec<(usize, Duration)>,
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Roster;
+use quorate_api::quota::Quotas;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Body, Change, Group, Index, NodeId, ProposeError, Share, Term};
 use quorate_env::Mono;
@@ -199,6 +200,16 @@ impl Replica {
     /// Changes this node's own limit.
     pub fn limit_memory(&mut self, bytes: u64) {
         self.local.settings.max_memory_bytes = bytes;
+    }
+
+    /// In a shard: sets the quotas that the root group stores.
+    pub fn set_quotas(&mut self, quotas: &Quotas) {
+        self.local.take_quotas(quotas);
+    }
+
+    /// In a shard: sets whether the root group has versioned keys or leases.
+    pub fn set_has_versioned(&mut self, has_versioned: bool) {
+        self.local.key_kinds.has_versioned = has_versioned;
     }
 
     /// From now on, this replica shares the limits of its process with `neighbours`.

@@ -101,7 +101,8 @@ pub(crate) fn indexing_step(on: &Local, records_max: usize) -> Option<Indexing> 
     if !on.keyspace().has_index_work(false) {
         return None;
     }
-    let is_full = on.is_disk_full() || (on.is_over_memory() && !on.can_free_memory());
+    let is_over_limit = on.is_over_memory() || on.is_over_quota();
+    let is_full = on.is_disk_full() || (is_over_limit && !on.can_free_memory());
     on.keyspace().has_index_work(is_full).then_some(Indexing { records_max, is_full })
 }
 

@@ -34,7 +34,7 @@ use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
 use super::placement::{INSUFFICIENT_DISK, INSUFFICIENT_MEMORY};
 use super::status::describe_layout;
-use super::{Machine, Work};
+use super::{Machine, Work, quotas};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
@@ -47,8 +47,8 @@ const IMPORTING: &str = "an import has not finished, and a split would interrupt
     import to finish, or abandon it with IMPORT END";
 const SWITCHING: &str = "this node is switching to sharded mode; retry";
 
-/// Executes an operator's request to show the layout, or to start, cancel or revert splits.
-/// `machine` is `None` until the root group has a shard layout.
+/// Executes an operator's request to show the layout, to change a quota, or to start, cancel or
+/// revert splits. `machine` is `None` until the root group has a shard layout.
 pub(crate) async fn execute(
     env: Env,
     root: Node,
@@ -98,6 +98,7 @@ pub(crate) async fn execute(
             };
             request_splits(&env, &root, change).await
         }
+        (Order::Quota { prefixes, bytes }, _) => quotas::set(&env, &root, &prefixes, bytes).await,
         (Order::Cancel, Some(machine)) => cancel(machine).await,
         (Order::Adopt, Some(machine)) => machine.adopt_split().await,
         (Order::Split(_) | Order::CheckSplit(_) | Order::Cancel | Order::Adopt, None) => {

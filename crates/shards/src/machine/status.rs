@@ -181,6 +181,7 @@ pub(super) fn describe_layout(overview: &ClusterOverview, node: &Node) -> Option
         leaving: leaving.map(|node| node.id.clone()).collect(),
         obstacle: table.obstacle.clone(),
         loads: table.loads.values().cloned().collect(),
+        quotas: layout.quotas.clone(),
     })
 }
 

@@ -3,6 +3,7 @@
 
 mod commands;
 mod eviction;
+mod quotas;
 mod restores;
 mod splits;
 

@@ -1,7 +1,7 @@
 //! Handles a request that exceeds the free memory during a trial execution: either the entry ends
 //! before the request, or the whole request is rejected.
 
-use quorate_api::command::Cost;
+use quorate_api::command::{Cost, Family};
 use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Sizes;
@@ -19,7 +19,8 @@ pub(super) fn too_large() -> Reply {
 impl Run<'_, '_, '_, '_> {
     /// True when the data and the parts so far have reached the limit.
     pub(super) fn is_full(&self) -> bool {
-        self.growth >= self.inputs.space.below_limit.saturating_add(self.evictable())
+        let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
+        self.growth >= below_limit.saturating_add(self.evictable())
     }
 
     /// True if the parts without scripts need no trial: they fit behind those that have run.
@@ -38,16 +39,19 @@ impl Run<'_, '_, '_, '_> {
     fn growth_max(&self, work: Work) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
-        self.inputs.space.below_ceiling.saturating_add(own + self.evictable())
+        let below_ceiling = self.inputs.space.below_ceiling.max(self.versioned_bytes);
+        below_ceiling.saturating_add(own + self.evictable())
     }
 
     /// Returns the refusal if the part must not run. Otherwise sets the memory limit for its run.
     pub(super) fn admit(
-        &self,
+        &mut self,
         (parts, part): (&Parts<'_>, &Part),
         work: Work,
     ) -> Result<Option<Reply>, Break> {
         let (space, commands) = (&self.inputs.space, part.commands());
+        let is_versioned = commands.iter().all(|one| one.spec.family == Family::Versioned);
+        self.versioned_bytes = if is_versioned { space.for_versioned } else { 0 };
         // Prefer ending the entry to refusing the part. The earlier parts may have replaced more
         // than they added, or eviction may make space, so the part may fit into the next entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);

@@ -96,6 +96,7 @@ impl Default for Play {
                 evictable: 0,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
+                for_versioned: 0,
                 memory: u64::MAX,
                 why: "full",
             },

@@ -40,6 +40,14 @@ fn of_shard(root: &Status, shard: &ShardStatus) -> Lines {
         lines.put("namespace_label", label);
         lines.put("whole", u8::from(shard.is_whole));
     }
+    if shard.namespace.first_shard() == shard.shard
+        && let Some(usage) = root.quota_of(shard.namespace)
+    {
+        lines.put("namespace_quota_bytes", usage.quota_bytes);
+        lines.put("namespace_used_bytes", usage.used_bytes);
+        lines.put("namespace_quota_state", usage.state.as_str());
+        lines.put("namespace_quota_remedy", usage.remedy);
+    }
     if let Some(names) = root.layout.as_ref().and_then(|it| it.voters_of(shard.shard)) {
         lines.put("placement", names.join(","));
     }

@@ -8,6 +8,7 @@ mod checks;
 mod faults;
 mod fleet;
 mod namespaces;
+mod quotas;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -62,6 +63,7 @@ enum Operation {
     SplitNamespace,
     SpreadNamespace,
     ChangeCaches,
+    ChangeQuota,
 }
 
 impl Operation {
@@ -113,6 +115,7 @@ impl Operation {
             Self::SplitNamespace => return namespaces::split(fleet, chance, 1),
             Self::SpreadNamespace => return namespaces::split(fleet, chance, 2),
             Self::ChangeCaches => return namespaces::change_caches(fleet, chance),
+            Self::ChangeQuota => return quotas::change(fleet, chance),
             Self::Grow => Some(format!("GROW {} FORCE", shards + 1)),
             Self::Split => Some(format!("SPLIT {}", chance.below(16384))),
             Self::Balance => Some("BALANCE".to_owned()),
@@ -136,7 +139,11 @@ impl Operation {
             Self::Join | Self::Remove | Self::Replace | Self::Policy | Self::Balance => {
                 Trigger::of_move()
             }
-            Self::Transfer | Self::Cancel | Self::Backup | Self::ChangeCaches => Vec::new(),
+            Self::Transfer
+            | Self::Cancel
+            | Self::Backup
+            | Self::ChangeCaches
+            | Self::ChangeQuota => Vec::new(),
         }
     }
 }
@@ -165,7 +172,11 @@ fn play_rounds(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Ver
     }
     checks::converges(fleet)?;
     checks::keeps_acknowledged_writes(fleet)?;
-    let verdicts = [checks::restores_or_raises_alarm(fleet), checks::swapped_voters(fleet)];
+    let verdicts = [
+        checks::restores_or_raises_alarm(fleet),
+        checks::swapped_voters(fleet),
+        quotas::are_enforced(fleet),
+    ];
     let failures = Vec::from_iter(verdicts.into_iter().filter_map(Result::err));
     super::ensure(failures.is_empty(), || failures.join("\n"))
 }

@@ -1,0 +1,86 @@
+//! Keeps Redis keys from taking the last memory from versioned (etcd) keys and leases
+//! (`docs/design/memory.md`).
+//!
+//! While versioned keys or leases exist, Redis keys stop a sixteenth earlier. Redis keys can still
+//! be above the limit, because workers have a reserve, or because the memory was full before the
+//! first lease. Beside Redis keys, versioned writes may therefore continue up to the ceiling.
+
+use super::Level;
+use crate::local::{Local, reserve};
+
+/// The memory limit divided by this is reserved for versioned keys.
+const RESERVED_DIVISOR: u64 = 16;
+
+/// The kinds of keys that competed for a replica's memory at the last tick.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct KeyKinds {
+    /// The replica belongs to a shard, or stores Redis keys.
+    has_redis: bool,
+    /// The cluster has versioned keys or leases. A shard learns this from the root group.
+    pub(crate) has_versioned: bool,
+}
+
+impl Local {
+    /// Returns true if this group stores versioned keys or leases.
+    pub fn has_versioned_data(&self) -> bool {
+        let versioned = self.keyspace().versioned();
+        versioned.keys > 0 || versioned.leases > 0
+    }
+
+    /// Updates [`KeyKinds`]. Called on each tick.
+    pub(crate) fn note_key_kinds(&mut self) {
+        if self.machine.catalog().ownership().is_some() {
+            self.key_kinds.has_redis = true;
+        } else {
+            let has_redis = self.keyspace().databases().iter().any(|row| row.keys > 0);
+            self.key_kinds = KeyKinds { has_redis, has_versioned: self.has_versioned_data() };
+        }
+    }
+
+    /// Returns true if this group's Redis keys must leave memory for versioned keys.
+    #[inline]
+    pub fn reserves_for_versioned(&self) -> bool {
+        self.key_kinds.has_redis && self.key_kinds.has_versioned
+    }
+
+    /// In the group that stores the versioned keys: returns how far below the memory limit the
+    /// Redis keys of this group or of the shards stop.
+    pub fn bytes_closed_to_redis(&self) -> u64 {
+        let has_redis = self.key_kinds.has_redis || self.memory_share.is_some();
+        let is_closed = has_redis && !self.keyspace().eviction_policy().evicts();
+        if is_closed { self.smallest_memory_bytes() / RESERVED_DIVISOR } else { 0 }
+    }
+
+    /// Returns the level that applies to Redis keys, and how much lower their ceiling is. An
+    /// eviction policy keeps the full limit, because a cache gives up memory on demand.
+    #[inline]
+    pub(crate) fn level_of_redis_keys(&self, level: Level) -> (Level, u64) {
+        if !self.reserves_for_versioned() {
+            return (level, 0);
+        }
+        let reserved = level.limit / RESERVED_DIVISOR;
+        if self.keyspace().eviction_policy().evicts() {
+            return (level, if self.is_limit_a_quota() { 0 } else { reserved });
+        }
+        (level.lowered_by(reserved), reserved)
+    }
+
+    /// Returns how much versioned writes may add regardless of the limit for Redis keys. Returns 0
+    /// if the ordinary limit applies, because Redis keys are not in the way or can be evicted.
+    pub(crate) fn versioned_reserve_bytes(&self) -> u64 {
+        if self.machine.catalog().ownership().is_some() || self.keyspace().can_evict() {
+            return 0;
+        }
+        let own_bytes = self.keyspace().used_bytes();
+        let Level { used, limit, .. } = match &self.memory_share {
+            Some(share) => share.level(own_bytes),
+            None => Level::own(own_bytes, self.memory_limit),
+        };
+        // Even empty shards have some records.
+        let has_filled_shards = used - own_bytes > limit / RESERVED_DIVISOR;
+        if !self.key_kinds.has_redis && !has_filled_shards {
+            return 0;
+        }
+        limit.saturating_add(reserve(limit)).saturating_sub(used)
+    }
+}
