@@ -14,6 +14,7 @@ pub(crate) mod packed;
 pub(crate) mod pieces;
 pub(crate) mod random;
 pub(crate) mod restoring;
+mod returns;
 pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod sorted_set;

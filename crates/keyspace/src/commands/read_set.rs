@@ -4,6 +4,7 @@
 use std::iter;
 
 use quorate_api::command::{Family, Flags, spec};
+use quorate_api::delivery::is_return;
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Args, CommandId as Id, Spec};
 use quorate_engine::Prefetch;
@@ -170,7 +171,7 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
             let only_replaced = only_replaces(command, args);
             let (first, second) = databases_of(db, command, args, at);
             for db in iter::once(first).chain(second).filter(|db| *db < DATABASES) {
-                if !spec(command).flags.has(Flags::KEEPS_KEYS) {
+                if !spec(command).flags.has(Flags::KEEPS_KEYS) || is_return(command) {
                     read(tombstones::tombstone_key(db, key), false);
                 }
                 read(space::meta(databases.row(db).physical, key), only_replaced);

@@ -415,7 +415,9 @@ impl<'k> Editing<'k> {
             expired.iter().chain(events.iter().flatten()).for_each(|it| on.notify(&place, *it));
         }
         match old {
-            Some(old) if changed && is_empty => on.remove(&place, &old),
+            Some(old) if changed && is_empty => {
+                super::returns::remove_emptied(on, &place, &old, head.kind)
+            }
             _ => Ok(()),
         }
     }

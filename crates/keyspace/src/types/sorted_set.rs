@@ -32,12 +32,13 @@ use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::layout::space::KeyBuf;
 use crate::types::dictionary::{Dictionary, Spread};
+use crate::types::returns::with_former_expiry;
 
 /// Carries out a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zadd | Id::Zincrby => change::zadd(on, id, args),
-        Id::ZsetReturn => change::zadd(on, Id::Zadd, args),
+        Id::ZsetReturn => with_former_expiry(on, args.at(1), |on| change::zadd(on, Id::Zadd, args)),
         Id::Zrem => change::zrem(on, args),
         Id::Zremrangebyrank => change::zremrange(on, By::Rank, args),
         Id::Zremrangebyscore => change::zremrange(on, By::Score, args),

@@ -14,6 +14,7 @@ use crate::context::number;
 use crate::context::patience::Patience;
 use crate::context::stop::{Outcome, Stop};
 use crate::store::event::Event;
+use crate::types::returns::with_former_expiry;
 
 /// From this cluster format on, LREM closes gaps from both ends of a list, and refuses `i64::MIN`
 /// as its count.
@@ -283,8 +284,10 @@ pub(super) fn bmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// LIST.RETURN key LEFT | RIGHT element [element ...]: undoes a pop that no client received.
 pub(super) fn return_elements(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let end = End::parse(args.at(2)).ok_or_else(Reply::syntax)?;
-    let list = Editing::open(on, args.at(1))?;
-    push_all(on, list, end, args.iter_from(3))
+    with_former_expiry(on, args.at(1), |on| {
+        let list = Editing::open(on, args.at(1))?;
+        push_all(on, list, end, args.iter_from(3))
+    })
 }
 
 /// LIST.UNMOVE source destination LEFT | RIGHT LEFT | RIGHT element: undoes a move that no client
@@ -297,8 +300,10 @@ pub(super) fn unmove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if remove(on, args.at(2), to, args.at(5), 1)? == 0 {
         return Ok(Reply::Int(0));
     }
-    let source = Editing::open(on, args.at(1))?;
-    push_all(on, source, from, args.iter_from(5))
+    with_former_expiry(on, args.at(1), |on| {
+        let source = Editing::open(on, args.at(1))?;
+        push_all(on, source, from, args.iter_from(5))
+    })
 }
 
 /// The arguments of LMPOP.

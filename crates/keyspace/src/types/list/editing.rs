@@ -15,6 +15,7 @@ use crate::layout::record::{Brief, Head};
 use crate::store::Place;
 use crate::store::event::Event;
 use crate::types::packed;
+use crate::types::returns::remove_emptied;
 
 /// The position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;
@@ -275,6 +276,6 @@ impl<'k> Editing<'k> {
         if on.store.tells_any() {
             events.iter().for_each(|event| on.notify(&place, *event));
         }
-        removed.map_or(Ok(()), |old| on.remove(&place, &old))
+        removed.map_or(Ok(()), |old| remove_emptied(on, &place, &old, head.kind))
     }
 }
