@@ -358,8 +358,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .read()
         .flags(Flags::INTERNAL)
         .doc("0.5.0", "O(N) where N is the number of prefixes.", "Returns the cache list.", ""),
-    // The next four commands undo a pop whose reply was never delivered. They may use the memory
-    // reserve, because a producer may already have filled the space that the pop freed.
+    // The next four commands undo a pop whose reply was never delivered. They ignore the memory
+    // limit, because a producer may already have filled the space that the pop freed.
     Spec::data(Id::ListReturn, "LIST.RETURN", -4, Family::List, Format(6), Cost::ByArguments)
         .grow()
         .drains()

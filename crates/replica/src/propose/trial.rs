@@ -340,7 +340,10 @@ impl Run<'_, '_, '_, '_> {
             return Err(self.out_of_memory());
         }
         let reply = stored?;
-        let may_grow = |one: &Command| one.spec.may_grow(parts.args(one));
+        // Rejecting the return of a popped element would lose data that the store had accepted.
+        let may_grow = |one: &Command| {
+            one.spec.may_grow(parts.args(one)) && !quorate_api::delivery::is_return(one.spec.id)
+        };
         let grows =
             part.commands().iter().any(may_grow) || (part.is_tried() && self.calls.borrow().grows);
         self.check_growth(work, grows).map(|()| Some(reply))

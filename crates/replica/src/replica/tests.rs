@@ -3,6 +3,7 @@
 mod cancelled_reads;
 mod cluster;
 mod index_drop;
+mod lost_frames;
 mod ownership;
 mod scripts;
 mod stale_reads;

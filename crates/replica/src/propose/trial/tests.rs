@@ -545,6 +545,18 @@ fn forwarded(format: u64, sizes: &[u32]) -> (Vec<String>, u64) {
 }
 
 #[test]
+fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
+    let mut play = Play { format: 6, known: None, ..Play::default() };
+    (play.space.below_limit, play.space.below_ceiling) = (0, 0);
+    let args = OwnedArgs::new(["LIST.RETURN", "q", "LEFT", "job"]);
+    let spec = command::spec(quorate_api::CommandId::ListReturn);
+    let mut parts = Vec::new();
+    entry::put_command(&mut parts, &OwnedCall { spec, args, ..call(&["PING"]) }.as_call());
+    assert_eq!(play.play(&parts), [Reply::Int(1)]);
+    assert!(play.say(&["RPUSH", "q", "other"]).is_error());
+}
+
+#[test]
 fn only_a_part_that_does_not_fit_alone_is_refused_and_none_runs_more_than_twice() {
     let (replies, runs) = forwarded(4, &[60, 60, 500, 500, 1, 500, 1]);
     assert_eq!(replies, ["OK", "OK", "OOM", "OOM", "OK", "OOM", "OK"]);

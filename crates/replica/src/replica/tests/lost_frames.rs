@@ -1,0 +1,51 @@
+//! Tests that a blocking pop recovers if one of its frames is lost while the links stay up.
+
+use quorate_consensus::NodeId;
+
+use super::cluster::Cluster;
+use super::world::Setup;
+
+const LEADER: usize = 0;
+const WORKER: usize = 2;
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::default();
+    cluster.start((0..3).map(|_| Setup::new(3)).collect());
+    cluster.nodes[WORKER].speak_as("worker");
+    cluster
+}
+
+/// Runs `command`, and drops all resulting frames from and to the worker's node.
+fn run_with_lost_frames(cluster: &mut Cluster, node: usize, command: &str) {
+    cluster.isolated = Some(NodeId(3));
+    cluster.nodes[node].command(command);
+    cluster.settle();
+    cluster.isolated = None;
+}
+
+fn reply(cluster: &Cluster) -> Option<&str> {
+    cluster.shown.lines().find_map(|line| line.strip_prefix("n3: worker < "))
+}
+
+#[test]
+fn an_idle_follower_finds_out_that_its_forwarded_pop_was_lost() {
+    let mut cluster = cluster();
+    run_with_lost_frames(&mut cluster, WORKER, "BLPOP q 0");
+    cluster.pass(1000);
+    assert_eq!(reply(&cluster), None);
+    cluster.pass(25_000);
+    let is_rejected = reply(&cluster).is_some_and(|reply| reply.contains("was interrupted"));
+    assert!(is_rejected, "{}", cluster.shown);
+}
+
+#[test]
+fn a_client_whose_probe_was_lost_is_probed_again_and_served() {
+    let mut cluster = cluster();
+    cluster.nodes[WORKER].command("BLPOP q 0");
+    cluster.pass(500);
+    run_with_lost_frames(&mut cluster, LEADER, "RPUSH q job");
+    cluster.pass(1000);
+    assert_eq!(reply(&cluster), None);
+    cluster.pass(5000);
+    assert!(reply(&cluster).is_some_and(|reply| reply.contains("job")), "{}", cluster.shown);
+}
