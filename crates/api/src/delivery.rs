@@ -68,6 +68,18 @@ pub struct Undelivered {
 }
 
 impl Undelivered {
+    /// Cancels the pop that is outstanding in `session`, waits for its outcome, and keeps any
+    /// popped elements. Afterwards, another session can [reclaim](Self::reclaim) the elements.
+    pub async fn await_outcome(&mut self, session: &mut dyn Session) {
+        match (self.outstanding.take(), last_answer(session).await) {
+            (Some(pop), Some(Ok(reply))) => self.popped.extend(pop.popped(&reply)),
+            (Some(_), Some(Err(error @ Error::Unknown { .. }))) => {
+                tracing::warn!(%error, "an element may have been popped for a disconnected client");
+            }
+            _ => {}
+        }
+    }
+
     /// Cancels the outstanding pop, waits for its outcome, and returns all popped elements to their
     /// keys through the client's `session`. Logs every element that may be lost.
     pub async fn reclaim<F: Future<Output = ()>>(
@@ -75,13 +87,7 @@ impl Undelivered {
         session: &mut dyn Session,
         sleep: impl Fn(Duration) -> F,
     ) {
-        match (self.outstanding, last_answer(session).await) {
-            (Some(pop), Some(Ok(reply))) => self.popped.extend(pop.popped(&reply)),
-            (Some(_), Some(Err(error @ Error::Unknown { .. }))) => {
-                tracing::warn!(%error, "an element may have been popped for a disconnected client");
-            }
-            _ => {}
-        }
+        self.await_outcome(session).await;
         // The client's user may lack the permission to push, or may have been deleted.
         session.act_under(AclVersion::TRUSTED);
         for call in self.popped.iter().rev().flat_map(Popped::return_commands) {
@@ -138,6 +144,9 @@ async fn submit_until_applied<F: Future<Output = ()>>(
             Ok(Reply::Error(error)) => (error.code == ErrorCode::Oom, error.spelled().into_owned()),
             Ok(_) => return Ok(()),
             Err(error) => {
+                // This includes `Error::is_suspect`, which rejects a whole batch because of a
+                // script, a copy or thousands of arguments. A return is none of these, so the
+                // suspect is another client's command, which this retry does not repeat.
                 let is_rejected =
                     matches!(error, Error::NotApplied { .. } | Error::Overloaded { .. });
                 (is_rejected, error.to_string())

@@ -7,7 +7,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -101,10 +101,12 @@ pub(crate) fn channel() -> (Requests, mpsc::Receiver<Request>) {
 
 /// Serves requests on the node's thread.
 ///
-/// `refused_within` is how long the node keeps a command that it can't send on.
+/// `refused_within` is how long the node keeps a command that it can't send on. Each blocking pop
+/// holds a strong reference to `pops`, so that a graceful shutdown waits for the pop.
 pub(crate) async fn serve(
     local: Local,
     api: Rc<dyn Api>,
+    pops: Weak<()>,
     refused_within: Duration,
     mut requests: mpsc::Receiver<Request>,
 ) {
@@ -156,7 +158,7 @@ pub(crate) async fn serve(
             }),
             Request::Consume(work, caller, patience, answer) => {
                 let limits = Limits { patience, refused_within };
-                Box::pin(consume(env, api.open(), (work, limits), caller, answer))
+                Box::pin(consume(env, api.open(), (work, limits), caller, answer, pops.upgrade()))
             }
             Request::Administer(change, patience, mut answer) => Box::pin(async move {
                 let carried_out = carry_out(&env, &*api, change, patience);
@@ -281,6 +283,7 @@ async fn consume(
     (work, limits): (Work, Limits),
     caller: Arc<Caller>,
     mut answer: oneshot::Sender<Result<Reply, Error>>,
+    _delays_shutdown: Option<Rc<()>>,
 ) {
     session.set_recipient(Arc::<Caller>::clone(&caller));
     let timeout = async {

@@ -94,7 +94,8 @@ impl Node {
                 }
             };
             let local = Local { env: env.clone(), handle: server.handle() };
-            let serving = errand::serve(local, server.api(), patience, asked);
+            let pops = std::rc::Rc::downgrade(&server.library_pops);
+            let serving = errand::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));
             drop(up.send(Ok(server.addrs().to_vec())));
             live(&server, ordered, &ending).await

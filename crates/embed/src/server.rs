@@ -145,6 +145,8 @@ pub struct Server {
     http: Http,
     handle: Handle,
     addrs: Vec<String>,
+    /// Each blocking pop of the library holds a clone until its element is delivered or returned.
+    pub(crate) library_pops: Rc<()>,
     /// Sending on it or dropping it closes the ports.
     listening: watch::Sender<()>,
     /// Dropping it ends the other tasks.
@@ -389,7 +391,8 @@ impl Server {
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = spawn_all(&env, tasks);
-            Self { env, node, member, resp, http, handle, addrs, listening, _serving }
+            let library_pops = Rc::default();
+            Self { env, node, member, resp, http, handle, addrs, library_pops, listening, _serving }
         };
         Ok((node, server))
     }
@@ -491,12 +494,18 @@ impl Server {
         reason.await.unwrap_or_else(|_| "the node has panicked".to_owned())
     }
 
+    /// Counts the pops whose elements may still have to be returned.
+    fn reclaiming(&self) -> usize {
+        let of_relays = self.member.machine().map_or(0, quorate_shards::Machine::reclaiming);
+        self.resp.reclaiming() + of_relays + Rc::strong_count(&self.library_pops) - 1
+    }
+
     async fn wait_for_connections(&self) {
-        let of_redis = || self.resp.stats().connections + self.resp.reclaiming();
+        let of_redis = || self.resp.stats().connections + self.reclaiming();
         self.wait_for_none(DRAIN_TIME, || of_redis() + self.http.open.get()).await;
         self.resp.disconnect_all();
         self.wait_for_none(RECLAIM_TIME, of_redis).await;
-        if let clients @ 1.. = self.resp.reclaiming() {
+        if let clients @ 1.. = self.reclaiming() {
             tracing::warn!(
                 clients,
                 "elements popped for disconnected clients may not have returned"

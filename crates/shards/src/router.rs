@@ -62,6 +62,7 @@ mod planted;
 mod relay;
 pub(crate) mod remote;
 mod retry;
+pub(crate) mod returns;
 mod routes;
 mod saved_request;
 mod scan;
@@ -160,6 +161,8 @@ impl Router {
             Rc::downgrade(&shared),
             machine.clone(),
         )));
+        let returns = machine.connections().returns.clone();
+        env.tasks.spawn(Box::pin(returns.run(env.clone(), Rc::downgrade(&shared))));
         Rc::new(Self { machine, shared, cores: env.tasks.usage().map(|usage| usage.cores) })
     }
 

@@ -46,7 +46,13 @@ fn told(
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
         let local = Local { env, handle: quorate_api::handle::channel().0 };
-        tasks.spawn(Box::pin(errand::serve(local, node, Duration::ZERO, asked)));
+        tasks.spawn(Box::pin(errand::serve(
+            local,
+            node,
+            std::rc::Weak::new(),
+            Duration::ZERO,
+            asked,
+        )));
         let change = Change {
             request: AdminRequest::Promote { member: "n2".to_owned() },
             until: Box::new(|_| true),

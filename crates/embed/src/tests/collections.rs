@@ -81,6 +81,28 @@ fn an_element_returns_if_the_future_of_its_pop_is_dropped() {
 }
 
 #[test]
+fn a_shutdown_waits_until_the_elements_of_a_dropped_pop_have_returned() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let start = || crate::Builder::new("n1").data_dir(dir.path()).bootstrap().start();
+        let node = start().await.unwrap();
+        let store = node.store().timeout(LONG);
+        store.rpush("l", ["a"]).await.unwrap();
+        let mut dropped = store.blpop(["l"], None).boxed();
+        assert!(dropped.as_mut().now_or_never().is_none());
+        let mut shutdown = Box::pin(node.shutdown());
+        assert_eq!(store.blpop(["l"], Some(Duration::ZERO)).await, Ok(None));
+        assert!(shutdown.as_mut().now_or_never().is_none());
+        // A blocked command ends with an error once the shutdown has begun.
+        store.blpop(["empty"], None).await.unwrap_err();
+        drop(dropped);
+        shutdown.await.unwrap();
+        let node = start().await.unwrap();
+        assert_eq!(node.store().timeout(LONG).llen("l").await, Ok(1));
+    });
+}
+
+#[test]
 fn set_methods_change_and_combine_sets() {
     let node = run(alone());
     let store = node.store().blocking();

@@ -51,7 +51,13 @@ fn publishing_and_subscribing_end_at_the_timeout() {
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
         let local = Local { env, handle: quorate_api::handle::channel().0 };
-        tasks.spawn(Box::pin(errand::serve(local, node, Duration::ZERO, asked)));
+        tasks.spawn(Box::pin(errand::serve(
+            local,
+            node,
+            std::rc::Weak::new(),
+            Duration::ZERO,
+            asked,
+        )));
         let timeout = Duration::from_millis(1);
         let topic = || Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
 

@@ -1,7 +1,7 @@
 //! Opens connections to shard members on other nodes, and accepts connections to local shard
 //! members (`docs/design/shards.md`). The two nodes' root group members perform the handshake. The
 //! first message then either opens a *link*, which forwards client commands, or contains a
-//! [`ShardRequest`]. The shard member accepts or refuses the connection.
+//! [`ShardRequest`] or a [`Receipt`]. The shard member accepts or refuses the connection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,6 +27,7 @@ use tokio::sync::{oneshot, watch};
 use super::Machine;
 use super::requests::{self, ShardRequest};
 use crate::router::remote;
+use crate::router::returns::{RECEIPT_TIMEOUT, Receipt, Returns, SentPops};
 
 /// The maximum size of a message between nodes. It must fit the largest allowed reply, whose
 /// internal encoding can be larger than its encoding in the client's protocol.
@@ -34,9 +35,11 @@ pub(crate) const LARGEST_MESSAGE_BYTES: usize = 3 * OUTPUT_BYTES_MAX;
 /// How long a node that is shutting down waits for other nodes to close the connections on which
 /// they forward client commands.
 const LINK_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two attempts to send the receipt of a broken link.
+const RECEIPT_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The first message on a connection that forwards client commands. Any other first message is a
-/// [`ShardRequest`].
+/// [`ShardRequest`] or a [`Receipt`].
 const LINK: &[u8] = &[1];
 /// The first byte of the response when a member accepts a new connection.
 const ACCEPTED: u8 = 1;
@@ -55,6 +58,15 @@ pub(crate) struct Connections {
     /// Set to true when this node begins to shut down. Each incoming connection that forwards
     /// client commands holds a receiver.
     leaving: watch::Sender<bool>,
+    pub(crate) returns: Returns,
+}
+
+/// A connection that a member on another node has accepted.
+pub(crate) struct Accepted {
+    pub(crate) connection: Connection,
+    node_name: String,
+    /// The ID of a link. Versions before 0.6.0 send no ID, and accept no receipt.
+    link: Option<u64>,
 }
 
 /// The shared resources and shutdown signals that a member needs to serve client commands forwarded
@@ -63,6 +75,7 @@ pub(crate) struct Terms {
     pub(crate) worker: Arc<Worker>,
     pub(crate) leaving: watch::Receiver<bool>,
     pub(crate) retirement: watch::Receiver<bool>,
+    pub(crate) returns: Returns,
 }
 
 impl Connections {
@@ -116,16 +129,64 @@ fn framed(env: &Env, node: &Node, stream: Box<dyn Stream>) -> Connection {
     Connection::new(env, stream, node.election_timeout(), LARGEST_MESSAGE_BYTES)
 }
 
-async fn refuse(mut connection: Connection, why: &str) {
+async fn refuse(mut connection: Connection, why: &str, returns: &Returns) {
     connection.send([&[REFUSED], why.as_bytes()].concat());
     // Wait for the peer to close the connection. Closing it here could discard the refusal before
     // the peer has read it.
-    while receive(&mut connection).await.is_ok() {}
+    while let Ok(message) = receive(&mut connection).await {
+        // A receipt needs no member, and the member may have moved away since the link broke.
+        if let Some(receipt) = Receipt::decode(message) {
+            returns.settle(receipt);
+        }
+    }
 }
 
 impl Machine {
     pub(crate) fn connections(&self) -> &Connections {
         &self.0.connections
+    }
+
+    /// Counts the returns of popped elements that this node's relays have not completed yet.
+    pub fn reclaiming(&self) -> usize {
+        self.connections().returns.pending()
+    }
+
+    /// Opens a link to a member of `shard` on another node. Also returns a channel for the link's
+    /// final response count, which a background task then sends to that node as a [`Receipt`].
+    pub(crate) async fn open_link(
+        &self,
+        shard: ShardId,
+    ) -> Result<(Connection, Option<oneshot::Sender<u64>>), Error> {
+        let Accepted { connection, node_name, link } = self.connect(shard, None).await?;
+        let Some(link) = link else { return Ok((connection, None)) };
+        let (sender, responses) = oneshot::channel();
+        let machine = self.clone();
+        self.0.env.tasks.spawn(Box::pin(async move {
+            let Ok(responses) = responses.await else { return };
+            let receipt = Receipt { link, responses };
+            let clock = &machine.0.env.clock;
+            let deadline = clock.now() + RECEIPT_TIMEOUT;
+            while let Err(error) = Box::pin(machine.send_receipt(&node_name, shard, receipt)).await
+            {
+                if clock.now() >= deadline {
+                    return tracing::warn!(
+                        member = node_name, %shard, %error,
+                        "a popped element may have been lost with the connection to this member"
+                    );
+                }
+                clock.sleep(RECEIPT_RETRY_PAUSE).await;
+            }
+        }));
+        Ok((connection, Some(sender)))
+    }
+
+    async fn send_receipt(&self, name: &str, shard: ShardId, receipt: Receipt) -> io::Result<()> {
+        let stream = self.root().dial_shard(name, shard).await.map_err(io::Error::other)?;
+        let mut connection = framed(&self.0.env, self.root(), stream);
+        connection.send(receipt.encode());
+        // Write first, because a node without a member responds before it reads the receipt.
+        poll_fn(|cx| Poll::Ready(connection.flush(cx))).await?;
+        receive(&mut connection).await.map(drop)
     }
 
     /// Connects to a member of `shard` on another node. The connection carries `request`, or client
@@ -135,7 +196,7 @@ impl Machine {
         &self,
         shard: ShardId,
         request: Option<&ShardRequest>,
-    ) -> Result<Connection, Error> {
+    ) -> Result<Accepted, Error> {
         let clock = &self.0.env.clock;
         let root = self.root();
         let mut names = self.candidates(shard);
@@ -171,7 +232,7 @@ impl Machine {
                 None
             };
             match first(ended, timeout).await {
-                Some((_, Ok(connection))) => return Ok(connection),
+                Some((_, Ok(accepted))) => return Ok(accepted),
                 Some((index, Err(why))) => {
                     reasons.push(format!("{}: {why}", attempts.remove(index).0));
                 }
@@ -185,7 +246,7 @@ impl Machine {
         name: &str,
         shard: ShardId,
         request: Option<&ShardRequest>,
-    ) -> Result<Connection, String> {
+    ) -> Result<Accepted, String> {
         let env = &self.0.env;
         let root = self.root();
         let mut connection = framed(env, root, root.dial_shard(name, shard).await?);
@@ -193,7 +254,10 @@ impl Machine {
             .send(request.map_or_else(|| LINK.to_vec(), |request| request.encode(env.clock.now())));
         let response = receive(&mut connection).await.map_err(|error| error.to_string())?;
         match response.split_first() {
-            Some((&ACCEPTED, _)) => Ok(connection),
+            Some((&ACCEPTED, rest)) => {
+                let link = rest.first_chunk().copied().map(u64::from_be_bytes);
+                Ok(Accepted { connection, node_name: name.to_owned(), link })
+            }
             _ => Err(String::from_utf8_lossy(response.get(1..).unwrap_or_default()).into_owned()),
         }
     }
@@ -217,12 +281,15 @@ impl Machine {
         };
         let member = match member {
             Ok(member) => member,
-            Err(why) => return refuse(framed(env, self.root(), stream), why).await,
+            Err(why) => {
+                return refuse(framed(env, self.root(), stream), why, &connections.returns).await;
+            }
         };
         let terms = Terms {
             worker: Arc::clone(&connections.worker),
             leaving: connections.leaving.subscribe(),
             retirement: member.retirement(),
+            returns: connections.returns.clone(),
         };
         let (mut serving_guard, served) = oneshot::channel::<()>();
         member.spawn(move |env, node| {
@@ -253,11 +320,19 @@ impl Machine {
 async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, began: Mono) {
     let mut connection = framed(&env, &node, stream);
     let Ok(opening) = receive(&mut connection).await else { return };
+    let returns = terms.returns.clone();
     if opening == LINK {
-        connection.send(vec![ACCEPTED]);
-        return Box::pin(remote::serve(env, node, connection, terms)).await;
+        let sent_pops = SentPops::new(&env, returns);
+        connection.send([[ACCEPTED].as_slice(), &sent_pops.link.to_be_bytes()].concat());
+        return Box::pin(remote::serve(env, node, connection, terms, sent_pops)).await;
     }
     drop(terms);
+    if let Some(receipt) = Receipt::decode(opening.clone()) {
+        returns.settle(receipt);
+        connection.send(vec![ACCEPTED]);
+        // The peer closes the connection after it has read the response.
+        return drop(receive(&mut connection).await);
+    }
     let request = ShardRequest::decode(opening, began).map_err(|error| {
         Error::not_applied(format!("the remote node can't decode the request: {error}"))
     });
@@ -266,7 +341,7 @@ async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, bega
             connection.send(vec![ACCEPTED]);
             requests::send_response(connection, pieces).await;
         }
-        Err(Error::NotApplied { reason, .. }) => refuse(connection, &reason).await,
-        Err(error) => refuse(connection, &error.to_string()).await,
+        Err(Error::NotApplied { reason, .. }) => refuse(connection, &reason, &returns).await,
+        Err(error) => refuse(connection, &error.to_string(), &returns).await,
     }
 }

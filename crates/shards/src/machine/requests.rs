@@ -212,7 +212,7 @@ impl Machine {
         shard: ShardId,
         request: &ShardRequest,
     ) -> Result<Pieces, Error> {
-        let connection = self.connect(shard, Some(request)).await?;
+        let connection = self.connect(shard, Some(request)).await?.connection;
         let (sender, pieces) = mpsc::channel(1);
         let (resume, resume_receiver) = oneshot::channel();
         self.0.env.tasks.spawn(Box::pin(async move {

@@ -145,7 +145,7 @@ impl ShardAccess for MainThread {
 
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
         self.run(move |host| match shard {
-            ShardId::ROOT => relay::start_here(&host.env, host.machine.root().clone(), exchange),
+            ShardId::ROOT => relay::start_here(&host.env, &host.machine, exchange),
             _ if host.local(shard) == Local::Serving => host.relay(shard, exchange),
             // The view was outdated. The router retries the requests that it has queued.
             _ => exchange.end(),

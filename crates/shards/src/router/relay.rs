@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
-use quorate_api::delivery::{Pop, Undelivered, consumes};
+use quorate_api::delivery::{Pop, consumes};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
@@ -21,7 +21,6 @@ use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::Node;
 use quorate_node::shards::Share;
 use tokio::sync::watch;
 
@@ -31,7 +30,8 @@ use super::exchange::{
     weight_of, weight_of_transaction,
 };
 use super::group::Group;
-use crate::Member;
+use super::returns::{Returns, SentPops};
+use crate::{Machine, Member};
 
 /// After submitting this many bytes of requests, the relay yields to the member's event loop.
 const YIELD_BYTES: usize = 4 * BATCH_BYTES;
@@ -46,12 +46,12 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Spawns a relay task on the thread of `member` that executes the requests arriving in `exchange`.
-pub(super) fn start(member: &Member, exchange: Arc<Exchange>) {
+pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: Returns) {
     let guard = CloseGuard(exchange);
     let retirement = member.retirement();
     member.spawn(move |env, node| {
         let share = node.share();
-        let relay = Relay::new(env, Box::new(node), Arc::clone(&guard.0));
+        let relay = Relay::new(env, Box::new(node), Arc::clone(&guard.0), returns);
         let running = relay.with_memory_share(share).with_retirement(retirement).run();
         Box::pin(async move {
             running.await;
@@ -60,10 +60,12 @@ pub(super) fn start(member: &Member, exchange: Arc<Exchange>) {
     });
 }
 
-/// Spawns a relay task for `node`, which runs on the calling thread.
-pub(super) fn start_here(env: &Env, node: Node, exchange: Arc<Exchange>) {
+/// Spawns a relay task for the root group's member, which runs on the calling thread.
+pub(super) fn start_here(env: &Env, machine: &Machine, exchange: Arc<Exchange>) {
     let guard = CloseGuard(Arc::clone(&exchange));
-    let running = Relay::new(env.clone(), Box::new(node), exchange).run();
+    let returns = machine.connections().returns.clone();
+    let running =
+        Relay::new(env.clone(), Box::new(machine.root().clone()), exchange, returns).run();
     env.tasks.spawn(Box::pin(async move {
         running.await;
         drop(guard);
@@ -100,6 +102,9 @@ pub(super) struct Relay {
     /// The timer that starts when the relay asks the router to disconnect. When the timer expires,
     /// the relay stops without waiting any longer.
     retire_timer: Option<Sleep>,
+    returns: Returns,
+    /// `None` if the router is on this node, where no response can be lost.
+    sent_pops: Option<SentPops>,
 }
 
 /// The relay's state for one client, including the client's session on the shard member.
@@ -116,6 +121,8 @@ struct Client {
     may_wait: bool,
     /// The client's last request, if that request is a blocking pop.
     pop: Option<Pop>,
+    /// The number in [`SentPops`] of the client's last response, if it contained popped elements.
+    sent_pop: Option<u64>,
     /// The last wait status of the client's blocking command that was sent to the router.
     waiting: Waiting,
 }
@@ -150,7 +157,12 @@ impl Tracking {
 }
 
 impl Relay {
-    pub(super) fn new(env: Env, member: Box<dyn Group>, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(
+        env: Env,
+        member: Box<dyn Group>,
+        exchange: Arc<Exchange>,
+        returns: Returns,
+    ) -> Self {
         Self {
             env,
             member,
@@ -163,7 +175,15 @@ impl Relay {
             has_leader: true,
             retirement: None,
             retire_timer: None,
+            returns,
+            sent_pops: None,
         }
+    }
+
+    /// Makes the relay keep the elements that it sends to a remote router.
+    pub(super) fn with_sent_pops(mut self, sent_pops: SentPops) -> Self {
+        self.sent_pops = Some(sent_pops);
+        self
     }
 
     /// Limits the cache invalidations queued in this relay to the member's `share` of the node-wide
@@ -215,15 +235,14 @@ impl Relay {
     /// router.
     fn reclaim_pops(&mut self) {
         for mut client in self.clients.drain(..).flatten() {
-            if client.pop.is_none() || client.unanswered.is_empty() {
+            let Some(pop) = client.pop.take().filter(|_| !client.unanswered.is_empty()) else {
                 continue;
-            }
-            let undelivered = Undelivered { popped: Vec::new(), outstanding: client.pop.take() };
-            let clock = Arc::clone(&self.env.clock);
+            };
+            let returns = self.returns.clone();
             client.tracking = None;
             client.session.cut_short();
             self.env.tasks.spawn(Box::pin(async move {
-                undelivered.reclaim(&mut *client.session, |pause| clock.sleep(pause)).await;
+                returns.reclaim(&mut *client.session, pop).await;
             }));
         }
     }
@@ -233,6 +252,7 @@ impl Relay {
     fn report(&mut self) {
         let report = self.member.report();
         self.exchange.lock().report = report;
+        self.sent_pops.iter().for_each(SentPops::expire);
         let trackings =
             self.clients.iter_mut().flatten().filter_map(|client| client.tracking.as_mut());
         for tracking in trackings.filter(|tracking| !tracking.pending_prefixes.is_empty()) {
@@ -286,6 +306,7 @@ impl Relay {
                     &*self.member,
                     &self.exchange,
                     unread_max,
+                    self.sent_pops.as_mut(),
                     &mut self.events,
                 );
                 client.collect_notifications(self.has_leader, &mut self.events);
@@ -384,6 +405,7 @@ impl Relay {
             unanswered_bytes: Rc::clone(&self.unanswered_bytes),
             may_wait: false,
             pop: None,
+            sent_pop: None,
             waiting: Waiting::No,
         };
         self.clients.resize_with(self.clients.len().max(id.index + 1), || None);
@@ -396,7 +418,13 @@ impl Relay {
         match boxed {
             BoxedRequest::LimitTracking(keys_max) => return self.member.limit_tracking(keys_max),
             BoxedRequest::Close => {
-                return drop(self.clients.get_mut(id.index).and_then(Option::take));
+                let client = self.clients.get_mut(id.index).and_then(Option::take);
+                if let Some(sent_pops) = &self.sent_pops
+                    && let Some(number) = client.and_then(|client| client.sent_pop)
+                {
+                    sent_pops.confirm(number);
+                }
+                return;
             }
             BoxedRequest::Caller(_) if self.client(id).is_none() => self.open(id),
             _ => {}
@@ -498,6 +526,7 @@ impl Client {
         member: &dyn Group,
         exchange: &Exchange,
         unread_max: usize,
+        mut sent_pops: Option<&mut SentPops>,
         events: &mut Vec<(SessionId, Event)>,
     ) {
         // Responses that stay in the member's session count against that session's limit, so the
@@ -509,6 +538,16 @@ impl Client {
         {
             self.unanswered.pop_front();
             self.unanswered_bytes.set(self.unanswered_bytes.get() - weight);
+            if let Some(sent_pops) = &mut sent_pops {
+                let pop = self.pop.take_if(|_| self.unanswered.is_empty());
+                let popped = pop.and_then(|pop| pop.popped(answer.as_ref().ok()?));
+                // A client sends its next command only after the response to its pop.
+                if let Some(previous) =
+                    std::mem::replace(&mut self.sent_pop, sent_pops.record(popped))
+                {
+                    sent_pops.confirm(previous);
+                }
+            }
             events.push((
                 self.id,
                 Event::Answer(self.build_response(answer, is_write, member, exchange)),

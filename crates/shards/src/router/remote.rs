@@ -30,12 +30,14 @@ use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::links::Connection;
+use tokio::sync::oneshot;
 
 use self::member_end::MemberEnd;
 use self::pump::Pump;
 use self::router_end::RouterEnd;
 use super::exchange::Exchange;
 use super::relay::Relay;
+use super::returns::SentPops;
 use crate::Machine;
 use crate::machine::connections::Terms;
 
@@ -48,8 +50,8 @@ pub(super) async fn connect(
     shard: ShardId,
     unread_bytes: Account,
 ) -> Result<Arc<Exchange>, Error> {
-    let connection = machine.connect(shard, None).await?;
-    Ok(link_starter(machine, shard, unread_bytes)(env, connection))
+    let (connection, receipt) = machine.open_link(shard).await?;
+    Ok(link_starter(machine, shard, unread_bytes, receipt)(env, connection))
 }
 
 /// Connects like [`connect`], but returns a function that starts the link on a front thread.
@@ -58,8 +60,9 @@ pub(super) async fn connect_for_front(
     shard: ShardId,
     unread_bytes: Account,
 ) -> Result<impl FnOnce(&Env) -> Arc<Exchange> + Send + use<>, Error> {
-    let attach = machine.connect(shard, None).await?.detach();
-    let start = link_starter(machine, shard, unread_bytes);
+    let (connection, receipt) = machine.open_link(shard).await?;
+    let attach = connection.detach();
+    let start = link_starter(machine, shard, unread_bytes, receipt);
     Ok(move |env: &Env| start(env, attach()))
 }
 
@@ -68,23 +71,31 @@ fn link_starter(
     machine: &Machine,
     shard: ShardId,
     unread_bytes: Account,
+    receipt: Option<oneshot::Sender<u64>>,
 ) -> impl FnOnce(&Env, Connection) -> Arc<Exchange> + Send + use<> {
     let worker = Arc::clone(&machine.connections().worker);
     let answered_up_to = machine.connections().answered_up_to(shard);
     move |env, connection| {
         let exchange = Arc::new(Exchange::new(unread_bytes));
         let pump = Pump::new(env, connection, worker);
-        env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, answered_up_to).run()));
+        env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, answered_up_to, receipt).run()));
         exchange
     }
 }
 
 /// Serves the requests of another node's router on the thread of the shard member `node`. When the
 /// connection ends, its sessions are closed and their blocked commands are cancelled.
-pub(crate) async fn serve(env: Env, node: Node, connection: Connection, terms: Terms) {
-    let Terms { worker, mut leaving, retirement } = terms;
+pub(crate) async fn serve(
+    env: Env,
+    node: Node,
+    connection: Connection,
+    terms: Terms,
+    sent_pops: SentPops,
+) {
+    let Terms { worker, mut leaving, retirement, returns } = terms;
     let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
-    let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange));
+    let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange), returns)
+        .with_sent_pops(sent_pops);
     let relay = relay.with_memory_share(node.share()).with_retirement(retirement);
     let member_end = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {

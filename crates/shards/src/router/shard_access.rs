@@ -68,7 +68,9 @@ impl ShardAccess for Host {
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
         exchange.answered_up_to.get_or_init(|| self.machine.connections().answered_up_to(shard));
         match self.machine.member(shard) {
-            Some(member) => relay::start(&member, exchange),
+            Some(member) => {
+                relay::start(&member, exchange, self.machine.connections().returns.clone());
+            }
             None => exchange.end(),
         }
     }

@@ -49,7 +49,7 @@ pub(crate) fn with_a_far_shard() -> Sim {
 }
 
 /// The machine that serves the next command of n4.
-fn far_end(sim: &mut Sim) -> u64 {
+pub(crate) fn far_end(sim: &mut Sim) -> u64 {
     sim.group = FAR;
     let before = [1, 2, 3].map(|number| sim.status(number).reads);
     assert_eq!(sim.ask_all(4, &[&["GET", KEY][..]; 50]).len(), 50);

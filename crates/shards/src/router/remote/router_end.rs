@@ -17,6 +17,7 @@ use bytes::Bytes;
 use quorate_api::Answer;
 use quorate_api::audit::{Audit, Outcome};
 use quorate_api::delivery::{Presence, Recipient};
+use tokio::sync::oneshot;
 
 use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent};
 use super::pump::Pump;
@@ -65,6 +66,10 @@ pub(super) struct RouterEnd {
     /// index, because it covers every write that was acknowledged over this connection.
     applied_index: Arc<AtomicU64>,
     is_leaving: bool,
+    /// The number of responses that have arrived on this link.
+    responses: u64,
+    /// Receives the final value of `responses` if the link ends while a pop may be outstanding.
+    receipt: Option<oneshot::Sender<u64>>,
 }
 
 fn session_key(id: SessionId) -> (usize, u64) {
@@ -76,6 +81,7 @@ impl RouterEnd {
         pump: Pump<MemberMessage>,
         exchange: &Arc<Exchange>,
         applied_index: Arc<AtomicU64>,
+        receipt: Option<oneshot::Sender<u64>>,
     ) -> Self {
         Self {
             pump,
@@ -90,6 +96,8 @@ impl RouterEnd {
             audit: Audit::default(),
             applied_index,
             is_leaving: false,
+            responses: 0,
+            receipt,
         }
     }
 
@@ -269,6 +277,7 @@ impl RouterEnd {
         answer: Answer,
         large: Option<LargeResponse>,
     ) -> Response {
+        self.responses += 1;
         if let Entry::Occupied(mut outstanding) = self.outstanding.entry(session_key(id)) {
             *outstanding.get_mut() -= 1;
             if *outstanding.get() == 0 {
@@ -292,6 +301,12 @@ impl RouterEnd {
 
 impl Drop for RouterEnd {
     fn drop(&mut self) {
+        if self.outstanding.keys().any(|session| self.recipients.contains_key(session))
+            && let Some(receipt) = self.receipt.take()
+        {
+            // The send fails only if the process is exiting.
+            receipt.send(self.responses).unwrap_or(());
+        }
         let Some(exchange) = self.exchange.upgrade() else { return };
         exchange.update_and_wake(|state| {
             state.is_member_closed = true;

@@ -117,6 +117,7 @@ impl Link {
             Pump::new(&env, near, Arc::default()),
             &router,
             Arc::clone(&applied_index),
+            None,
         );
         let far = MemberEnd::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];

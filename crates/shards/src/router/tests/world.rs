@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use super::members::{Cluster, Member};
 use crate::router::exchange::Exchange;
 use crate::router::relay::Relay;
+use crate::router::returns::Returns;
 use crate::router::session::RoutedSession;
 use crate::router::shard_access::{Connecting, Local, ShardAccess};
 use crate::router::shared::Shared;
@@ -158,8 +159,8 @@ impl ShardAccess for Machine {
         let (retirement, retires) = watch::channel(false);
         let (is_broken, mut breaks) = watch::channel(false);
         let member = Box::new(Member(Rc::clone(&self.cluster), shard));
-        let relay =
-            Relay::new(self.env.clone(), member, Arc::clone(&exchange)).with_retirement(retires);
+        let relay = Relay::new(self.env.clone(), member, Arc::clone(&exchange), Returns::default())
+            .with_retirement(retires);
         self.env.tasks.spawn(Box::pin(first(
             async move { drop(breaks.wait_for(|it| *it).await) },
             relay.run(),

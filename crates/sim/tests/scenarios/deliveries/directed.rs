@@ -4,15 +4,18 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::shards::{ShardId, Slots, Split};
+use quorate_api::slot::slot;
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{Kill, Pause};
 use tokio::io::AsyncWriteExt as _;
 
-use super::{SECOND, others, stall_majority, start};
-use crate::far_shards::{KEY, with_a_far_shard};
+use super::{COMMIT_TIME_MAX, SECOND, others, stall_majority, start};
+use crate::far_shards::{KEY, far_end, with_a_far_shard};
 use crate::queues::Connection;
 use crate::sim::{Sim, ok};
+use crate::splits::change_layout;
 
 fn list(elements: &[&str]) -> Frame {
     Frame::Array(elements.iter().map(|it| Frame::Bulk((*it).to_owned())).collect())
@@ -226,4 +229,100 @@ fn a_member_undoes_a_pop_for_a_node_without_a_replica_that_died_before_the_commi
     sim.world.wire().heal_all();
     sim.run_for(10 * SECOND);
     assert_eq!(elements(&mut sim, KEY), list(&["a"]));
+}
+
+#[test]
+fn a_reply_that_a_partition_interrupts_on_a_link_is_either_delivered_or_returned() {
+    let mut sim = with_a_far_shard();
+    let (mut delivered, mut returned) = (0, 0);
+    // The partition begins before, during and after the reply's 50 ms on the link.
+    for delay_ms in [10, 60, 90, 110, 130, 145, 250] {
+        let member = far_end(&mut sim);
+        sim.world.wire().set_distance(sim.host(4), sim.host(member), SECOND / 20);
+        // This client stays connected and idle, so the member still keeps its element.
+        sim.ask(1, &["RPUSH", KEY, "earlier"]);
+        abandon(&mut sim, 4, "BLPOP k0 0", 100 * SECOND);
+        sim.run_for(SECOND);
+        let worker = sim.begin(4, &[&["BLPOP", KEY, "2"]]);
+        sim.run_for(SECOND);
+        sim.begin(member, &[&["RPUSH", KEY, "job"]]);
+        sim.run_for(Duration::from_millis(delay_ms));
+        (1..=3).for_each(|node| sim.cut_both_ways(4, node));
+        sim.run_for(8 * SECOND);
+        let was_popped = elements(&mut sim, KEY) == list(&[]);
+        (1..=3).for_each(|node| sim.heal_both_ways(4, node));
+        sim.run_for(10 * SECOND);
+        let is_delivered = worker.so_far() == [list(&[KEY, "job"])];
+        let expected = list(if is_delivered { &[] } else { &["job"] });
+        assert_eq!(elements(&mut sim, KEY), expected, "after {delay_ms} ms");
+        delivered += u32::from(is_delivered);
+        returned += u32::from(was_popped && !is_delivered);
+        sim.ask(1, &["DEL", KEY]);
+    }
+    assert!(delivered > 0 && returned > 0, "{delivered} delivered, {returned} returned");
+}
+
+#[test]
+fn an_element_that_was_lost_on_a_link_returns_to_the_shard_that_has_its_key_after_a_split() {
+    let mut sim = with_a_far_shard();
+    sim.ask(1, &["RPUSH", KEY, "job"]);
+    far_end(&mut sim);
+    (1..=3).for_each(|node| sim.world.wire().cut(sim.host(node), sim.host(4)));
+    sim.begin(4, &[&["BLPOP", KEY, "0"]]);
+    sim.run_for(SECOND);
+    (1..=3).for_each(|node| sim.world.wire().cut(sim.host(4), sim.host(node)));
+    sim.run_for(5 * SECOND);
+    assert_eq!(elements(&mut sim, KEY), list(&[]));
+    let split = Split {
+        parent: ShardId(2),
+        child: ShardId(3),
+        slots: Slots::all().filter(|it| it == slot(KEY.as_bytes())),
+        machines: ["n1", "n2", "n3"].map(String::from).into(),
+        ..Split::default()
+    };
+    change_layout(&mut sim, |layout| layout.split = Some(split.clone()));
+    sim.until("the split has ended", |sim| sim.node(1).layout().unwrap().map.count() == 3);
+    sim.world.wire().heal_all();
+    sim.run_for(10 * SECOND);
+    assert_eq!(elements(&mut sim, KEY), list(&["job"]));
+}
+
+#[test]
+fn a_key_that_an_undelivered_pop_emptied_returns_with_its_expiry_time() {
+    let mut sim = Sim::of_three(1, EngineKind::Disk, 0, |_, _| ());
+    for (push, pop) in [
+        ("RPUSH q a", "BLPOP q 0"),
+        ("RPUSH q a", "BLMOVE q to LEFT LEFT 0"),
+        ("ZADD q 1 a", "BZPOPMIN q 0"),
+    ] {
+        // A key without a TTL must not inherit the expiry time of an earlier key.
+        for ttl in ["EXPIRE q 100", "PEXPIRE q 150", "PERSIST q"] {
+            let leader = sim.leader().unwrap();
+            let lines =
+                ["DEL q", push, ttl, "PEXPIRETIME q"].map(|it| Vec::from_iter(it.split(' ')));
+            let (before, _) = sim.ask_all(leader, &lines.each_ref().map(Vec::as_slice)).remove(3);
+            stall_majority(&mut sim, SECOND / 5);
+            abandon(&mut sim, leader, pop, SECOND / 10);
+            sim.run_for(3 * SECOND);
+            let expected = if ttl == "PEXPIRE q 150" { Frame::Int(-2) } else { before };
+            assert_eq!(sim.ask(1, &["PEXPIRETIME", "q"]).0, expected, "{ttl}, {pop}");
+        }
+    }
+}
+
+#[test]
+fn a_dead_node_takes_no_job_that_is_pushed_after_its_last_message_has_arrived() {
+    let (mut sim, leader, distant) = with_a_distant_follower();
+    sim.begin(distant, &[&["BLPOP", "q", "0"]]);
+    sim.run_for(SECOND);
+    // When the node freezes, a confirmation and a new pop are on their way to the leader.
+    sim.begin(leader, &[&["RPUSH", "q", "taken"], &["LPOP", "q"]]);
+    sim.run_for(Duration::from_millis(60));
+    sim.begin(distant, &[&["BLPOP", "q", "0"]]);
+    sim.run_for(Duration::from_millis(20));
+    sim.world.pause(sim.host(distant), 100 * SECOND, Pause::Process);
+    sim.run_for(SECOND / 20 + COMMIT_TIME_MAX);
+    sim.ask(leader, &["RPUSH", "q", "job"]);
+    sim.run_for(5 * SECOND);
+    assert_eq!(sim.ask(leader, &["LRANGE", "q", "0", "-1"]).0, list(&["job"]));
 }

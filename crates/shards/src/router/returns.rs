@@ -1,0 +1,200 @@
+//! Returns the popped elements that a relay could not pass to its router
+//! (`docs/design/blocking-commands.md`). The elements go through this node's own router, so they
+//! reach their key even after a split or a move.
+//!
+//! When a link to a remote router breaks, the relay can't know which responses have arrived. The
+//! relay therefore keeps its [`SentPops`], and the router sends a [`Receipt`] over a new
+//! connection. A router sends the receipt only after it has stopped reading the link, so no element
+//! is both delivered and returned.
+
+use std::collections::BTreeMap;
+use std::rc::Weak;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::Session;
+use quorate_api::delivery::{Pop, Popped, Undelivered};
+use quorate_env::{Env, Mono};
+use quorate_node::shards::links::{Reader, put_varint};
+use tokio::sync::Notify;
+
+use super::session::RoutedSession;
+use super::shared::Shared;
+
+/// How long both nodes of a broken link try to exchange its receipt.
+pub(crate) const RECEIPT_TIMEOUT: Duration = Duration::from_secs(600);
+/// A response counts as received if its link is still open after this long.
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(60);
+/// The tag of a receipt, which is the first message on its connection.
+const RECEIPT: u8 = 32;
+
+/// A router's final count of the responses that it has received on a link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Receipt {
+    pub(crate) link: u64,
+    pub(crate) responses: u64,
+}
+
+impl Receipt {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut out = vec![RECEIPT];
+        put_varint(&mut out, self.link);
+        put_varint(&mut out, self.responses);
+        out
+    }
+
+    /// Returns `None` if `message` is not a receipt.
+    pub(crate) fn decode(message: Bytes) -> Option<Self> {
+        let mut reader = Reader::new(message);
+        reader.u8().ok().filter(|tag| *tag == RECEIPT)?;
+        let receipt = Self { link: reader.varint().ok()?, responses: reader.varint().ok()? };
+        reader.end().ok().map(|()| receipt)
+    }
+}
+
+/// A handle to the undelivered elements of all relays of this node.
+#[derive(Clone, Default)]
+pub(crate) struct Returns {
+    state: Arc<Mutex<State>>,
+    has_work: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The possibly undelivered elements of each link that has no receipt yet, with their send
+    /// times, by response number. A link has at most one entry for each client.
+    links: BTreeMap<u64, BTreeMap<u64, (Mono, Popped)>>,
+    /// The ended links whose [`RECEIPT_TIMEOUT`] has not been started yet.
+    ended: Vec<u64>,
+    /// The returns that have not been started yet.
+    queued: Vec<Undelivered>,
+    /// Each task that awaits a pop or returns an element holds a clone.
+    running: Arc<()>,
+}
+
+impl Returns {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts the returns that a graceful shutdown must wait for.
+    pub(crate) fn pending(&self) -> usize {
+        let state = self.lock();
+        state.queued.len() + Arc::strong_count(&state.running) - 1
+    }
+
+    fn enqueue(&self, popped: Vec<Popped>) {
+        if !popped.is_empty() {
+            self.lock().queued.push(Undelivered { popped, outstanding: None });
+            self.has_work.notify_one();
+        }
+    }
+
+    /// Cancels `pop`, which is outstanding in a member's `session`, and returns any popped
+    /// elements.
+    pub(super) async fn reclaim(&self, session: &mut dyn Session, pop: Pop) {
+        let _running = Arc::clone(&self.lock().running);
+        let mut undelivered = Undelivered { popped: Vec::new(), outstanding: Some(pop) };
+        undelivered.await_outcome(session).await;
+        self.enqueue(undelivered.popped);
+    }
+
+    /// Returns the elements of the responses that `receipt` does not cover. A repeated receipt has
+    /// no effect.
+    pub(crate) fn settle(&self, receipt: Receipt) {
+        let mut sent = self.lock().links.remove(&receipt.link).unwrap_or_default();
+        let lost = sent.split_off(&receipt.responses);
+        self.enqueue(lost.into_values().map(|(_, popped)| popped).collect());
+    }
+
+    /// Executes the returns through `router`. Runs on the root group's thread.
+    pub(super) async fn run(self, env: Env, router: Weak<Shared>) {
+        loop {
+            self.has_work.notified().await;
+            let Some(router) = router.upgrade() else { return };
+            let (queued, ended, running) = {
+                let State { queued, ended, running, .. } = &mut *self.lock();
+                (std::mem::take(queued), std::mem::take(ended), Arc::clone(running))
+            };
+            for undelivered in queued {
+                let mut session = RoutedSession::open(&router);
+                let clock = Arc::clone(&env.clock);
+                let running = Arc::clone(&running);
+                env.tasks.spawn(Box::pin(async move {
+                    undelivered.reclaim(&mut session, |pause| clock.sleep(pause)).await;
+                    drop(running);
+                }));
+            }
+            for link in ended {
+                let timeout = env.clock.sleep(RECEIPT_TIMEOUT);
+                let returns = self.clone();
+                env.tasks.spawn(Box::pin(async move {
+                    timeout.await;
+                    returns.lock().links.remove(&link);
+                }));
+            }
+        }
+    }
+}
+
+/// Keeps the elements that a relay has sent on one link, until the router has certainly received
+/// them.
+pub(crate) struct SentPops {
+    env: Env,
+    returns: Returns,
+    /// The link's ID. It is random, so that a receipt matches no link of a restarted node.
+    pub(crate) link: u64,
+    responses: u64,
+}
+
+impl SentPops {
+    pub(crate) fn new(env: &Env, returns: Returns) -> Self {
+        let link = env.rng.next_u64();
+        returns.lock().links.insert(link, BTreeMap::new());
+        Self { env: env.clone(), returns, link, responses: 0 }
+    }
+
+    /// Counts the link's next response. If the response contains `popped` elements, keeps the
+    /// elements and returns the response's number.
+    pub(super) fn record(&mut self, popped: Option<Popped>) -> Option<u64> {
+        let number = self.responses;
+        self.responses += 1;
+        let popped = popped?;
+        if let Some(sent) = self.returns.lock().links.get_mut(&self.link) {
+            sent.insert(number, (self.env.clock.now(), popped));
+            return Some(number);
+        }
+        // The receipt has arrived before this node noticed the end of the link.
+        self.returns.enqueue(vec![popped]);
+        None
+    }
+
+    /// Forgets the elements of the response `number`, which the router has received.
+    pub(super) fn confirm(&self, number: u64) {
+        if let Some(sent) = self.returns.lock().links.get_mut(&self.link) {
+            sent.remove(&number);
+        }
+    }
+
+    /// Forgets the elements that were sent more than [`IN_FLIGHT_MAX`] ago.
+    pub(super) fn expire(&self) {
+        let now = self.env.clock.now();
+        if let Some(sent) = self.returns.lock().links.get_mut(&self.link) {
+            sent.retain(|_, (sent_at, _)| now.since(*sent_at) < IN_FLIGHT_MAX);
+        }
+    }
+}
+
+impl Drop for SentPops {
+    fn drop(&mut self) {
+        let mut state = self.returns.lock();
+        if state.links.get(&self.link).is_none_or(BTreeMap::is_empty) {
+            state.links.remove(&self.link);
+        } else {
+            state.ended.push(self.link);
+            drop(state);
+            self.returns.has_work.notify_one();
+        }
+    }
+}
