@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, until};
-use crate::quorate;
+use crate::{http, quorate};
 
 const SHARDED: &[&str] = &["--cluster-mode", "--shards", "3"];
 const FORMATS_OF_0_4: (&str, &str) = ("QUORATE_TEST_FORMATS", "1-4");
@@ -74,11 +74,24 @@ fn upgrade(cluster: &mut Cluster, variables: &[(&str, &str)], check: impl Fn(&Cl
     check(cluster);
 }
 
+/// Returns the finding of `quorate doctor`, and checks that `/v1/doctor` agrees.
 fn doctor_finding(cluster: &Cluster, what: &str) -> Option<String> {
-    let ended = quorate::run(&["doctor", "--addr", cluster.addr(0), "--output", "json"]);
-    let report: Value = serde_json::from_str(&ended.out).unwrap();
-    let finding = report["findings"].as_array().unwrap().iter().find(|it| it["what"] == what)?;
-    finding["found"].as_str().map(str::to_owned)
+    let finding_in = |json: &str| {
+        let report: Value = serde_json::from_str(json).unwrap();
+        let finding =
+            report["findings"].as_array().unwrap().iter().find(|it| it["what"] == what)?;
+        finding["found"].as_str().map(str::to_owned)
+    };
+    until("the command and the route agree", LONG, || {
+        let ended = quorate::run(&["doctor", "--addr", cluster.addr(0), "--output", "json"]);
+        let of_command = finding_in(&ended.out);
+        let of_route = finding_in(&http::get(cluster.addr(0), "/v1/doctor").unwrap().text());
+        if of_command == of_route {
+            Ok(of_command)
+        } else {
+            Err(format!("{of_command:?}, but {of_route:?}"))
+        }
+    })
 }
 
 #[test]

@@ -24,6 +24,10 @@ pub const ROUND_TRIP: &str = "member_round_trip_seconds";
 pub const CLOCK_AHEAD: &str = "member_clock_ahead_seconds";
 /// The name of the metric for each member's slowest recent disk write.
 pub const DISK_DELAY: &str = "member_disk_delay_seconds";
+/// The name of the metric for each member's effective value of `always-primary`.
+pub const ALWAYS_PRIMARY: &str = "member_always_primary";
+/// The name of the metric for each member's effective value of `cluster-direct-routing`.
+pub const DIRECT_ROUTING: &str = "member_direct_routing";
 
 /// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -58,6 +58,7 @@ async fn doctor(Through(client): Through, uri: Uri) -> Result<Response, Problem>
         findings.push(rules::answers(&own.id, &status.addr, &own));
         let answered = Vec::from_iter([&own].into_iter().chain(&leader));
         findings.extend(rules::of_cluster(&own, &answered, &clocks(&own, &figures)));
+        findings.extend(presentation::findings_in_metrics(&figures));
         findings.extend(rules::of_member(&own));
         findings.extend(of_machine(&own.id, &figures));
         findings.extend(disks_of_others(&figures));

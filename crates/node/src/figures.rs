@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quorate_api::backup::History;
 use quorate_api::figures::{
-    APPLY, CLOCK_AHEAD, COMMIT, DISK_DELAY, FSYNC, Kind, ROUND_TRIP, seconds,
+    ALWAYS_PRIMARY, APPLY, CLOCK_AHEAD, COMMIT, DIRECT_ROUTING, DISK_DELAY, FSYNC, Kind,
+    ROUND_TRIP, seconds,
 };
 use quorate_api::{Figures, Histogram, Status};
 use quorate_env::{CpuLoad, Usage};
@@ -72,6 +73,7 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
         }
     }
     gossip(driver, figures);
+    presentations(driver, figures);
     figures.gauge_if_known(
         "disk_free_bytes",
         "Free space on the volume of the data directory.",
@@ -145,6 +147,24 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
          disk is degraded, and 3600 if its disk is full.",
     );
     heard.iter().for_each(|(labels, _, delay)| figures.labelled(labels, seconds(*delay)));
+}
+
+/// Adds the settings that determine the topology which the clients of each member see.
+fn presentations(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures) {
+    let own = crate::presentation::of_node(&local.config, replica);
+    let known = Vec::from_iter(replica.members().iter().filter_map(|(node, member)| {
+        let reported = health.gossip.machines.presentations.get(&node);
+        let presentation = if node == replica.node() { own } else { *reported? };
+        Some(([("member", member.name.as_str())], presentation))
+    }));
+    figures.begin(ALWAYS_PRIMARY, Kind::Gauge, "1 if the member uses always-primary.");
+    for (labels, presentation) in &known {
+        figures.labelled(labels, u8::from(presentation.is_always_primary));
+    }
+    figures.begin(DIRECT_ROUTING, Kind::Gauge, "1 if the member uses cluster-direct-routing.");
+    for (labels, presentation) in &known {
+        figures.labelled(labels, u8::from(presentation.has_direct_routing));
+    }
 }
 
 fn process(usage: Option<&Usage>, figures: &mut Figures) {

@@ -10,6 +10,7 @@
 //! 4 | list of cross-slot requests: (name | last seen, Unix ms | example)
 //! 8 and 9: sent in every cluster format, see `cluster_settings`
 //! 10 | applied index
+//! 11 | always-primary u8 | cluster-direct-routing u8: in the root group, from cluster format 6
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::Sharding;
 use quorate_env::Mono;
+use quorate_replica::presentation::{PRESENTATION_FORMAT, Presentation};
 use quorate_replica::{CrossSlotHistory, MemoryPressure, Replica};
 
 use crate::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
@@ -33,6 +35,7 @@ const OBSTACLES: u8 = 2;
 const CAPACITY: u8 = 3;
 const CROSS_SLOT_HISTORY: u8 = 4;
 const APPLIED: u8 = 10;
+const PRESENTATION: u8 = 11;
 
 /// How long a node's reported memory pressure stays valid. The value outlasts a restart, but
 /// expires so that a node that failed while full does not block writes permanently.
@@ -62,6 +65,8 @@ pub(crate) struct Machines {
     capacities: BTreeMap<NodeId, [u64; 3]>,
     /// The applied index of each member. Only members of an unsharded cluster report it.
     applied: BTreeMap<NodeId, u64>,
+    /// How each member presents the cluster's topology to Redis clients.
+    pub(crate) presentations: BTreeMap<NodeId, Presentation>,
     /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The memory pressure that this member sent in its last health report.
@@ -121,6 +126,10 @@ impl Machines {
             out.push(APPLIED);
             put_varint(&mut out, replica.applied().0);
         }
+        if replica.format() >= PRESENTATION_FORMAT && !local.is_shard() {
+            let own = crate::presentation::of_node(&local.config, replica);
+            out.extend([PRESENTATION, own.is_always_primary.into(), own.has_direct_routing.into()]);
+        }
         out.into()
     }
 
@@ -172,6 +181,11 @@ impl Machines {
                 APPLIED => {
                     self.applied.insert(from, reader.varint()?);
                 }
+                PRESENTATION => {
+                    let presentation = self.presentations.entry(from).or_default();
+                    presentation.is_always_primary = reader.bool()?;
+                    presentation.has_direct_routing = reader.bool()?;
+                }
                 _ => break,
             }
         }
@@ -185,6 +199,7 @@ impl Machines {
         self.obstacles.retain(|node, _| members.contains(node));
         self.settings.keep(members);
         self.capacities.retain(|node, _| members.contains(node));
+        self.presentations.retain(|node, _| members.contains(node));
         self.applied.retain(|node, _| members.contains(node));
     }
 
