@@ -35,11 +35,15 @@ const FALLBACK_ID: &str = "n1";
 /// defaults. `strange` are variables that look like settings but are not.
 pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
     let mut defaults = Layer::of_defaults(SERVE);
-    // In whole megabytes, so that it can be read.
-    defaults.put("max-memory", size::show(memory::default_limit() >> 20 << 20));
     defaults.put("id", host_name());
     let dir = given.get("data-dir").map(|given| given.text).or(defaults.get("data-dir"));
     let dir = dir.unwrap_or_default().to_owned();
+    let ignores_high = path::resolve(&dir)
+        .is_ok_and(|dir| Path::new(&dir).join(memory::IGNORES_HIGH_FILE).exists());
+    let limit =
+        if ignores_high { memory::earlier_default_limit() } else { memory::default_limit() };
+    // In whole megabytes, so that it can be read.
+    defaults.put("max-memory", size::show(limit >> 20 << 20));
     // If something is wrong with the directory, opening it will report that.
     let owner = path::resolve(&dir)
         .ok()

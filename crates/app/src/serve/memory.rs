@@ -12,6 +12,15 @@ pub(crate) fn default_limit() -> u64 {
     available(Path::new("/")).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }
 
+/// The file that marks a data directory from before 0.5.0, whose default limit ignores
+/// `memory.high`. The cluster format identifies such a directory only until the upgrade completes.
+pub(crate) const IGNORES_HIGH_FILE: &str = "ignores-memory-high";
+
+/// The default of `--max-memory` before version 0.5.0.
+pub(crate) fn earlier_default_limit() -> u64 {
+    lowest_limit(Path::new("/"), &["memory.max"]).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
+}
+
 /// Returns `percent` of the available memory, or `None` if the memory size is unknown.
 pub(crate) fn share(percent: u64) -> Option<u64> {
     available(Path::new("/")).map(|bytes| bytes.saturating_mul(percent) / 100)
