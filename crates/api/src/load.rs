@@ -7,11 +7,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::CommandId as Id;
+use crate::scope::changes_shared;
+
 /// The maximum number of users that are listed separately, which bounds the size of the metrics.
 /// A further user replaces the user that has been inactive for the longest time.
 const LISTED_USERS_MAX: usize = 256;
 /// The number of seconds that [`UserLoad::recent`] covers, including the current second.
 pub const RECENT_SECONDS: u64 = 5;
+
+/// Returns whether the write `id` must not wait behind other clients' load, because it keeps a
+/// lease or the cluster working, or lets an administrator stop that load.
+pub fn is_urgent(id: Id) -> bool {
+    changes_shared(id) || matches!(id, Id::VkvLeaseKeep | Id::SharedCopy | Id::AlarmSet)
+}
 
 /// An amount of write load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::command::Flags;
 use quorate_api::delivery::is_return;
-use quorate_api::scope::changes_shared;
+use quorate_api::load::is_urgent;
 use quorate_api::{Args, CommandId as Id, Spec, Transaction};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -51,8 +51,7 @@ impl Demand {
         if spec.may_wait(args) || is_return(spec.id) {
             return Self::default();
         }
-        let is_urgent = changes_shared(spec.id)
-            || matches!(spec.id, Id::VkvLeaseKeep | Id::SharedCopy | Id::AlarmSet);
+        let is_urgent = is_urgent(spec.id);
         if !spec.flags.has(TIMED) {
             return Self { is_urgent, ..self };
         }

@@ -10,7 +10,7 @@ use quorate_env::Mono;
 use super::window::{SIZE_MIN, Window};
 
 /// The time that admitted writes should spend in queues, beyond the latency of an idle group.
-const QUEUE_TIME: Duration = Duration::from_millis(50);
+const QUEUE_TIME: Duration = Duration::from_millis(60);
 const SIZE_MAX: u64 = 32 * 1024 * 1024;
 /// A round justifies a window of at most this multiple of its own cost.
 const GROWTH_MAX: u64 = 4;
@@ -78,7 +78,8 @@ impl Sizing {
             Some(excess) if round.is_uncongested => *latency += (excess / 4).min(LATENCY_STEP_MAX),
             Some(_) => {}
         }
-        let target = *latency + QUEUE_TIME;
+        // Under load, a write also waits for part of the commit before its own.
+        let target = *latency * 3 / 2 + QUEUE_TIME;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
         let justified = round.cost.saturating_mul(micros(target)) / micros(took);
         let justified = justified.min(GROWTH_MAX * round.cost);
@@ -88,7 +89,7 @@ impl Sizing {
         self.congested_rounds = if round.is_uncongested { 0 } else { self.congested_rounds + 1 };
         if let Some(size) = self.size_after_draining.take() {
             window.size.set(size);
-        } else if self.congested_rounds >= REMEASURE_ROUNDS && target > QUEUE_TIME * 3 / 2 {
+        } else if self.congested_rounds >= REMEASURE_ROUNDS && target > QUEUE_TIME * 2 {
             self.size_after_draining = Some(window.size.replace(SIZE_MIN));
             self.congested_rounds = 0;
         }
@@ -157,7 +158,10 @@ mod tests {
             model.run(15, rate, latency_ms);
             let (achieved, longest_ms) = model.run(30, rate, latency_ms);
             assert!(achieved >= rate * 9 / 10, "{achieved} of {rate} MB/s at {latency_ms} ms");
-            assert!(longest_ms <= latency_ms + 110, "{longest_ms} ms instead of {latency_ms} ms");
+            assert!(
+                longest_ms <= latency_ms * 3 / 2 + 130,
+                "{longest_ms} ms instead of {latency_ms} ms"
+            );
         }
     }
 }
