@@ -91,8 +91,6 @@ struct Sizes {
     /// The size of all data, including the history.
     used: u64,
     memory_limit: u64,
-    /// The memory that Redis keys cannot use. History must not push Redis keys to their limit.
-    reserved: u64,
     /// True if keys are evicted at the memory limit. Free memory then does not restrict the
     /// history, because a cache is always full and does not reject writes for that reason.
     evicts: bool,
@@ -108,7 +106,7 @@ impl Sizes {
         let headroom = HEADROOM_BYTES_MIN
             .clamp(memory_limit / HEADROOM_DIVISOR, memory_limit / MEMORY_DIVISOR);
         let floor = (memory_limit / FLOOR_DIVISOR).min(free / 2);
-        let memory = free.saturating_sub(headroom + self.reserved).max(floor);
+        let memory = free.saturating_sub(headroom).max(floor);
         let disk = disk_free.map_or(u64::MAX, |free| free.saturating_add(history) / DISK_DIVISOR);
         if evicts { disk } else { memory.min(disk) }
     }
@@ -160,7 +158,6 @@ impl Compaction {
             history: state.history_bytes,
             used: replica.keyspace().used_bytes(),
             memory_limit: replica.memory_limit(),
-            reserved: replica.bytes_closed_to_redis(),
             evicts: replica.can_free_memory(),
             disk_free: free,
         };
@@ -247,7 +244,6 @@ mod tests {
             history: 800,
             used: 1000,
             memory_limit: 3200,
-            reserved: 0,
             evicts: false,
             disk_free: None,
         };

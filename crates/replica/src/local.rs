@@ -623,9 +623,9 @@ impl Local {
         }
     }
 
-    /// True when the data takes more than the member with the least memory allows Redis keys.
+    /// True when the data takes more than the member with the least memory may use.
     pub(crate) fn is_over_memory(&self) -> bool {
-        let (Level { used, limit, .. }, _) = self.level_of_redis_keys(self.level());
+        let Level { used, limit, .. } = self.level();
         used > limit
     }
 

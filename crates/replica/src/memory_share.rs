@@ -162,16 +162,6 @@ impl Level {
     pub(crate) fn own(used: u64, limit: u64) -> Self {
         Self { used, limit, free: limit.saturating_sub(used) }
     }
-
-    /// Returns the level under a limit that is `bytes` lower. The member keeps its fraction of the
-    /// free memory.
-    fn lowered_by(self, bytes: u64) -> Self {
-        let limit = self.limit.saturating_sub(bytes);
-        let [before, after] =
-            [self.limit, limit].map(|it| u128::from(it.saturating_sub(self.used)));
-        let free = (u128::from(self.free) * after).div_ceil(before.max(1));
-        Self { used: self.used, limit, free: u64::try_from(free).unwrap_or(self.free) }
-    }
 }
 
 /// One member's place among its neighbours.

@@ -1,9 +1,8 @@
 //! Keeps Redis keys from taking the last memory from versioned (etcd) keys and leases
 //! (`docs/design/memory.md`).
 //!
-//! While versioned keys or leases exist, Redis keys stop a sixteenth earlier. Redis keys can still
-//! be above the limit, because workers have a reserve, or because the memory was full before the
-//! first lease. Beside Redis keys, versioned writes may therefore continue up to the ceiling.
+//! Beside Redis keys, versioned writes may exceed the memory limit up to the ceiling. Job workers
+//! use that reserve too, so their ceiling is a sixteenth lower while versioned data exists.
 
 use super::Level;
 use crate::local::{Local, reserve};
@@ -37,32 +36,15 @@ impl Local {
         }
     }
 
-    /// Returns true if this group's Redis keys must leave memory for versioned keys.
+    /// Returns how much lower the ceiling of Redis keys is, given their memory `limit`.
     #[inline]
-    pub fn reserves_for_versioned(&self) -> bool {
-        self.key_kinds.has_redis && self.key_kinds.has_versioned
-    }
-
-    /// In the group that stores the versioned keys: returns how far below the memory limit the
-    /// Redis keys of this group or of the shards stop.
-    pub fn bytes_closed_to_redis(&self) -> u64 {
-        let has_redis = self.key_kinds.has_redis || self.memory_share.is_some();
-        let is_closed = has_redis && !self.keyspace().eviction_policy().evicts();
-        if is_closed { self.smallest_memory_bytes() / RESERVED_DIVISOR } else { 0 }
-    }
-
-    /// Returns the level that applies to Redis keys, and how much lower their ceiling is. An
-    /// eviction policy keeps the full limit, because a cache gives up memory on demand.
-    #[inline]
-    pub(crate) fn level_of_redis_keys(&self, level: Level) -> (Level, u64) {
-        if !self.reserves_for_versioned() {
-            return (level, 0);
+    pub(crate) fn bytes_closed_to_redis(&self, limit: u64) -> u64 {
+        let KeyKinds { has_redis, has_versioned } = self.key_kinds;
+        if has_redis && has_versioned && !self.is_limit_a_quota() {
+            limit / RESERVED_DIVISOR
+        } else {
+            0
         }
-        let reserved = level.limit / RESERVED_DIVISOR;
-        if self.keyspace().eviction_policy().evicts() {
-            return (level, if self.is_limit_a_quota() { 0 } else { reserved });
-        }
-        (level.lowered_by(reserved), reserved)
     }
 
     /// Returns how much versioned writes may add regardless of the limit for Redis keys. Returns 0

@@ -203,9 +203,9 @@ impl DataLimit {
         let proposed = writes.proposed_bytes();
         let taken = level.used.saturating_add(proposed);
         let ceiling = self.memory.unwrap_or(0).max(level.limit).saturating_add(reserve);
-        let (Level { free, .. }, reserved) = on.level_of_redis_keys(level);
+        let reserved = on.bytes_closed_to_redis(level.limit);
         let mut space = FreeSpace {
-            below_limit: free.saturating_sub(proposed),
+            below_limit: level.free.saturating_sub(proposed),
             below_ceiling: ceiling.saturating_sub(reserved).saturating_sub(taken),
             for_versioned: on.versioned_reserve_bytes().saturating_sub(proposed),
             memory: on.spare_bytes().max(TRIAL_BYTES_MIN),

@@ -218,8 +218,7 @@ fn memory_full(
     let (eviction, or_else) = if !policy.evicts() {
         let or_else = "; if the cluster is a cache, enable eviction: `quorate config set \
             max-memory-policy allkeys-lru`";
-        let reserved = ", less the sixteenth that is reserved for versioned keys";
-        (if replica.reserves_for_versioned() { reserved } else { "" }.to_owned(), or_else)
+        (String::new(), or_else)
     } else if replica.keyspace().can_evict() {
         (", and eviction does not keep up".to_owned(), "; or reduce the write rate")
     } else if !replica.keyspace().caches().is_empty() {

@@ -146,16 +146,17 @@ fn a_quota_that_cannot_apply_is_refused_with_advice() {
 }
 
 #[test]
-fn redis_keys_leave_a_sixteenth_of_the_memory_while_a_lease_exists() {
+fn a_lease_takes_a_sixteenth_from_the_reserve_of_workers_and_nothing_from_the_limit() {
     for shards in [0, 2] {
         let sim = &mut cluster(shards, LIMIT, "noeviction");
         assert_eq!(accepted(sim, "VKV.LEASE GRANT 9999 ID 7", "", 1), 1);
         assert_reply(sim, "SET first key", "OK");
         sim.run_for(SECOND);
-        assert_near(accepted(sim, PRODUCE, "k", 140), 120);
+        assert_near(accepted(sim, PRODUCE, "k", 140), 128);
+        assert!(accepted(sim, WORK, "result", 80) < 80);
         assert_eq!(accepted(sim, "VKV.LEASE REVOKE 7", "", 1), 1);
         sim.run_for(SECOND);
-        assert_near(accepted(sim, PRODUCE, "more", 20), 8);
+        assert_near(accepted(sim, WORK, "more", 20), 8);
     }
 }
 
