@@ -121,6 +121,10 @@ impl Estimates {
         self.short_newcomers = if cost == 0 { self.short_newcomers.saturating_add(1) } else { 0 };
     }
 
+    pub(super) fn contains(&self, signature: u32) -> bool {
+        self.by_signature.contains_key(&signature)
+    }
+
     pub(super) fn distrust_newcomers(&mut self) {
         self.short_newcomers = self.short_newcomers.min(64) / 2;
     }

@@ -110,6 +110,11 @@ impl Window {
         demand.cost.saturating_add(self.estimates.borrow().get(demand, self.size.get()))
     }
 
+    /// Returns whether the write runs a script or long command that has never completed here.
+    pub(crate) fn is_unmeasured(&self, permit: Permit) -> bool {
+        permit.signature != 0 && !self.estimates.borrow().contains(permit.signature)
+    }
+
     /// Admits a write, or returns `None` if the write's session must wait for a turn.
     #[inline]
     pub(crate) fn admit(&self, demand: Demand, applicant: Applicant) -> Option<Permit> {

@@ -128,3 +128,11 @@ impl Pipeline {
         self.0.borrow_mut().permits.credit = cost;
     }
 }
+
+impl Waiter {
+    /// Returns whether the write runs a script or long command that has never completed here.
+    pub(crate) fn is_unmeasured(&self) -> bool {
+        let state = self.pipeline.0.borrow();
+        state.permits.window.as_ref().is_some_and(|window| window.is_unmeasured(self.permit))
+    }
+}

@@ -316,3 +316,17 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
     assert!(other_cold.park(0).is_empty());
     assert_eq!([&other_cold, &last].map(Waiter::must_wait), [None, Some(0)]);
 }
+
+#[test]
+fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
+    let pipeline = Pipeline::default();
+    pipeline.set_window(Rc::default());
+    let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
+    let demand = Demand::of_command(call.spec, call.args.as_args());
+    let lost = Err(Error::unknown("no leader"));
+    for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
+        let Turn::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand) else { panic!() };
+        assert_eq!(waiter.is_unmeasured(), is_unmeasured);
+        drop(waiter.answer(answer, 1));
+    }
+}

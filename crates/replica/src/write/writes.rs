@@ -13,6 +13,7 @@ use quorate_env::Mono;
 use crate::entry;
 use crate::frames::{Frame, Refusal};
 use crate::local::Local;
+use crate::session::Waiter;
 use crate::write::batch::{Batch, Forwarded, Lost, Sent, Writes};
 
 /// The error for a full disk. Writes that may grow the data get it first, so that space is left for
@@ -237,7 +238,10 @@ impl Writes {
         let mut suspects = Vec::new();
         let mut timed_out = Vec::new();
         for (number, sent) in self.take_sent(|sent| sent.term < term) {
-            let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control);
+            // A leader that is writing a core dump still looks connected, so a script that has
+            // never completed is always suspected.
+            let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control)
+                || sent.batch.waiters.iter().any(Waiter::is_unmeasured);
             if sent.has_timed_out {
                 timed_out.push(sent.batch);
             } else if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
