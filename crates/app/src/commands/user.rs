@@ -1,6 +1,7 @@
 //! Implements `quorate user`, which lists, adds, changes and removes users with ACL commands. Each
 //! change is a single command, so a user never has only some of the new rules.
 
+mod disconnect;
 mod listing;
 mod preset;
 
@@ -43,6 +44,7 @@ pub(crate) fn run(
     nodes.read(&[b"DBSIZE"])?;
     let users = listing::fetch(&mut nodes)?;
     let quoted = shown::plain(name.as_bytes());
+    let disconnects = table.name == "user change" && layers.is_on("disconnect")?;
     let (result, password) = match (table.name, users.iter().find(|user| user.name == name)) {
         ("user add", None) => ("added", add(&layers, &mut nodes, name)?),
         ("user add", Some(_)) => {
@@ -72,12 +74,17 @@ pub(crate) fn run(
     }
     if output == Output::Json {
         let facts = json!({ "user": name, "result": result, "password": password });
-        return Ok(writeln!(out, "{facts:#}")?);
+        writeln!(out, "{facts:#}")?;
+    } else {
+        say(&format!("The user {quoted} was {result}."));
+        if let Some(password) = password {
+            say("Store the generated password, because it cannot be shown again.");
+            writeln!(out, "{password}")?;
+        }
     }
-    say(&format!("The user {quoted} was {result}."));
-    if let Some(password) = password {
-        say("Store the generated password, because it cannot be shown again.");
-        writeln!(out, "{password}")?;
+    // This step comes last, so that its failure cannot lose a generated password.
+    if disconnects {
+        disconnect::on_all_members(&layers, name)?;
     }
     Ok(())
 }
@@ -118,7 +125,7 @@ fn change(layers: &Layers, nodes: &mut Cluster, user: &User) -> Result<Option<St
     }
     let is_own = query(nodes, "WHOAMI")? == user.name;
     // A generated password would be lost if the reply to the change were lost.
-    if is_own && (generates || !rules.is_empty()) {
+    if is_own && (generates || !rules.is_empty() || layers.is_on("disconnect")?) {
         return Err(Failure::other(
             "changing your own user could lock you out, so only --new-password-file is allowed; \
              for other changes, log in as another administrator with --user",

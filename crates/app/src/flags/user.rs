@@ -77,6 +77,11 @@ pub(super) const CHANGE: CommandTable = CommandTable {
                     .on_command_line_only(),
                 Flag::switch("enabled", "Allow new logins, or reject them with --enabled=false.")
                     .on_command_line_only(),
+                Flag::switch(
+                    "disconnect",
+                    "After the change, close the user's Redis connections on all members.",
+                )
+                .on_command_line_only(),
                 OUTPUT,
             ],
         },

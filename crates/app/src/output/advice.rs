@@ -68,7 +68,9 @@ impl Advice {
         let mut all = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (command, rest) = part.split_at(part.find('`').unwrap_or(0));
-            all.extend(["`quorate ", command, &self.lacked_by(command), rest]);
+            // Words after `--` are not parsed as flags.
+            let (head, operands) = command.split_at(command.find(" -- ").unwrap_or(command.len()));
+            all.extend(["`quorate ", head, &self.lacked_by(command), operands, rest]);
         }
         all
     }

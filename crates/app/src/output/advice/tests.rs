@@ -30,6 +30,14 @@ fn a_command_gets_the_flags_that_it_takes_and_lacks() {
 }
 
 #[test]
+fn flags_are_inserted_before_a_double_dash() {
+    assert_eq!(
+        advice(&["doctor", "--addr", "h:1"]).completed("`quorate user change --disconnect -- -a`"),
+        "`quorate user change --disconnect --addr h:1 -- -a`"
+    );
+}
+
+#[test]
 fn a_bucket_is_reached_in_the_same_way_and_the_flags_of_a_node_are_not_passed_on() {
     let backup = advice(&["backup", "create", "s3://b/f", "--addr", "h:1", "--s3-region", "r"]);
     let verify = backup.completed("`quorate backup verify s3://b/f`");
