@@ -73,6 +73,29 @@ test("a client is listed and disconnected", async (t) => {
   await closed;
 });
 
+test("the load of each user is summed and sorted, and names stay text", async (t) => {
+  const info = [
+    "# Load",
+    "user_load0:user=<i>reader</i>,write_cost=0,write_wait_seconds=0.000000,buffer_bytes=62914560",
+    "user_load1:user=(redacted),write_cost=1048576,write_wait_seconds=1.500000,buffer_bytes=0",
+    "user_load2:user=(redacted),write_cost=2097152,write_wait_seconds=0.500000,buffer_bytes=0",
+  ].join("\r\n");
+  const page = await open(t, `${node.url}#/console`);
+  await page.route("**/commands*", (route) =>
+    route.request().postData()?.includes('["INFO","load"]')
+      ? route.fulfill({ json: { replies: [info] } })
+      : route.fallback(),
+  );
+  await page.goto(`${node.url}#/clients`);
+  const card = page.getByRole("region", { name: "Load by user" });
+  await sees(card, "<i>reader</i>");
+  assert.deepEqual(await card.getByRole("cell").allTextContents(), [
+    ...["(redacted)", "3 MiB", "2 s", "0 B"],
+    ...["<i>reader</i>", "0 B", "0 µs", "60 MiB"],
+  ]);
+  await checkLooks(page, "load");
+});
+
 test("a slow command is in the slow log, and a write in the Raft log", async (t) => {
   await node.run(
     ["CONFIG", "SET", "slowlog-log-slower-than", 0],

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "base.css",
     "bytes.js",
     "clients.js",
+    "clients/load.js",
     "cluster.css",
     "cluster.js",
     "cluster/advice.js",

@@ -3,8 +3,10 @@
 
 mod backups;
 mod cpu;
+mod culprit;
 mod eviction;
 mod finding;
+mod load;
 mod placement;
 mod presentation;
 mod quotas;
@@ -29,11 +31,12 @@ use quorate_api::{AdminReply, AdminRequest, Figures, duration};
 use serde_json::json;
 
 pub use self::finding::{Finding, State};
+pub use self::load::{NodeLoad, UserUsage};
 pub use self::report::{Member, Report, ReportedAlarm};
 pub use self::shard::Shard;
 use crate::client::{Client, Through};
 use crate::error::Problem;
-use crate::{answer, query};
+use crate::{answer, query, rights};
 
 /// Its route.
 pub(crate) fn routes() -> Router<Arc<Client>> {
@@ -49,7 +52,10 @@ async fn doctor(Through(client): Through, uri: Uri) -> Result<Response, Problem>
     query::none(&uri)?;
     let (status, figures) = (client.status().await?, client.figures().await?);
     let wall_us = client.clock.as_ref().map_or(0, |clock| clock.wall_us());
-    let own = Report::of(&status, &figures, wall_us);
+    let mut own = Report::of(&status, &figures, wall_us);
+    if !client.is_allowed(rights::check_user_names)? {
+        own.load.iter_mut().for_each(NodeLoad::redact);
+    }
     let mut findings = vec![rules::leader(&own)];
     if own.node != 0 {
         let leader = of_leader(&client, &own).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::Router;
+use axum::http::Extensions;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::Figures;
@@ -12,9 +13,10 @@ use quorate_api::audit::AuditStats;
 use quorate_api::figures::{Figure, Kind, Labels, Value, seconds};
 use quorate_env::net::Certificate;
 
-use crate::answer;
 use crate::client::{Client, Stats, Through};
 use crate::error::Problem;
+use crate::health::Probe;
+use crate::{answer, rights};
 
 /// Its route.
 pub(crate) fn routes() -> Router<Arc<Client>> {
@@ -26,8 +28,12 @@ pub(crate) const KEY_DURATION: &str = "http_key_duration_seconds";
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-async fn metrics(Through(client): Through) -> Result<Response, Problem> {
-    Ok(answer::content(CONTENT_TYPE, page(&client.figures().await?)))
+async fn metrics(Through(client): Through, extensions: Extensions) -> Result<Response, Problem> {
+    let figures = client.figures().await?;
+    // The separate metrics port requires no login, so it never shows user names.
+    let shows_users =
+        extensions.get::<Probe>().is_none() && client.is_allowed(rights::check_user_names)?;
+    Ok(answer::content(CONTENT_TYPE, page(&figures, shows_users)))
 }
 
 /// Adds the figures that this front-end has.
@@ -77,7 +83,7 @@ fn audit(figures: &mut Figures, AuditStats { written, dropped, errors }: AuditSt
     figures.counter("audit_write_errors_total", "Failed attempts to write the audit log.", errors);
 }
 
-pub(crate) fn page(figures: &Figures) -> String {
+pub(crate) fn page(figures: &Figures, shows_users: bool) -> String {
     let mut page = String::new();
     let mut line = |line: std::fmt::Arguments<'_>| {
         writeln!(page, "{line}").expect("writing to a string can't fail");
@@ -93,6 +99,9 @@ pub(crate) fn page(figures: &Figures) -> String {
         line(format_args!("# HELP {prefix}{name} {help}"));
         line(format_args!("# TYPE {prefix}{name} {kind}"));
         for (labels, value) in samples.iter().chain(of_shards) {
+            if !shows_users && labels.iter().any(|(label, _)| *label == "user") {
+                continue;
+            }
             let mut sample = |suffix, bound: Option<&str>, value: &dyn Display| {
                 line(format_args!("{prefix}{name}{suffix}{} {value}", braced(labels, bound)));
             };
@@ -138,7 +147,16 @@ mod tests {
         figures.labelled(&[("id", "a\"b\\c\nd")], 1);
         let sample = "quorate_info{id=\"a\\\"b\\\\c\\nd\"} 1\n";
         let family = "# HELP quorate_info Help.\n# TYPE quorate_info gauge\n";
-        assert_eq!(page(&figures), format!("{family}{sample}"));
+        assert_eq!(page(&figures, true), format!("{family}{sample}"));
+    }
+
+    #[test]
+    fn samples_by_user_can_be_hidden() {
+        let mut figures = Figures::default();
+        figures.begin("user_buffer_bytes", Kind::Gauge, "Help.");
+        figures.labelled(&[("user", "shop")], 1);
+        assert!(page(&figures, true).contains("shop"));
+        assert!(!page(&figures, false).contains("shop"));
     }
 
     #[test]
@@ -147,7 +165,7 @@ mod tests {
         histogram.add(Duration::from_micros(1500), 2);
         figures.begin("t", Kind::Histogram, "Help.");
         figures.durations(&[("a", "b")], &histogram);
-        let page = page(&figures);
+        let page = page(&figures, true);
         for lines in [
             "_bucket{a=\"b\",le=\"0.001048576\"} 0\nquorate_t_bucket{a=\"b\",le=\"0.002097152\"} 2\n",
             "le=\"+Inf\"} 2\nquorate_t_sum{a=\"b\"} 0.003000\nquorate_t_count{a=\"b\"} 2\n",

@@ -83,6 +83,12 @@ pub(crate) fn check_look(known: &Known) -> Verdict {
     check_as(known, CommandId::Info, &[])
 }
 
+/// Checks the permission to see the names of other users.
+pub(crate) fn check_user_names(known: &Known) -> Verdict {
+    check_as(known, CommandId::Acl, &[b"USERS"])
+        .or_else(|_| check_as(known, CommandId::Acl, &[b"LIST"]))
+}
+
 /// Checks an administrator's request.
 pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
     match request {

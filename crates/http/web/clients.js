@@ -1,6 +1,7 @@
 // The Clients view lists the Redis connections of all members and lets the user close them.
 
 import { call, query } from "./api.js";
+import { LoadByUser } from "./clients/load.js";
 import { ask } from "./dialog.js";
 import { count, duration, size } from "./format.js";
 import { clientOf, ListView } from "./totals.js";
@@ -76,11 +77,12 @@ const figure = (title, field, show) => ({
 /** @type {import("./totals.js").List<Client>} */
 const LIST = {
   title: "Clients",
-  about: "Client connections that use the Redis protocol.",
+  about: "The load of each user, and the connections that use the Redis protocol.",
   noun: "client",
   none: "No clients are connected.",
   every: 3000,
   load,
+  summary: (node, only) => html`<${LoadByUser} node=${node} only=${only} />`,
   identity: (it) => `${it.node}/${it.id}`,
   text: (it) => Object.values(it).join(" "),
   columns: (_, refresh) => [

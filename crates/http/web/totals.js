@@ -25,6 +25,7 @@ import { Component, html } from "./view.js";
  * @property {Record<string, (row: T) => string>} groups What rows can be added up by.
  * @property {[title: string, figure: (row: T) => number, show: (sum: number) => View][]} sums
  * @property {(ids: string[], refresh: () => void) => View} [tools]
+ * @property {(node: import("./api.js").NodeStatus | null, only: string) => View} [summary] Shown above the table.
  */
 
 const SHOWN_MAX = 200;
@@ -115,6 +116,7 @@ export class ListView extends Component {
         <${NodeChoice} node=${node} only=${only}
           onChoose=${(/** @type {string} */ only) => this.setState({ only })} />
       <//>
+      ${list.summary?.(node, only)}
       <${Everyone} node=${node} only=${only} load=${list.load} every=${list.every}>${show}<//>`;
   }
 }

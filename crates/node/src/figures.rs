@@ -1,6 +1,8 @@
 //! Exports the node's metrics that are not derived from its [`Status`], such as latency histograms
 //! and the resource usage of the process.
 
+mod load;
+
 use std::time::Duration;
 
 use quorate_api::backup::History;
@@ -85,6 +87,7 @@ fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
          (since startup), or when it started the last successful scheduled backup.",
         driver.backed_up_ms.max(scheduled_ms(driver)).map(|ms| ms / 1000),
     );
+    load::describe(&local.config.ledger, &local.config.buffers, local.now().0, figures);
     versioned(driver, figures);
     process(local.env.tasks.usage().as_ref(), figures);
     cpu_load(local.env.tasks.cpu_load(), figures);

@@ -26,7 +26,7 @@ const DIAGNOSTICS: [&str; 8] = [
     "ACL LOG 100",
     "CLIENT LIST",
     "FUNCTION STATS",
-    "INFO everything",
+    "INFO everything metrics load",
     "MEMORY DOCTOR",
     "LATENCY DOCTOR",
 ];

@@ -10,6 +10,7 @@
 //! | `slowlog --by WHAT` | The grouping field, `count`, and the sums of `executing_us`, `waiting_us` and `total_us` |
 //! | `clients` | `node`, `id`, `client`, `addr`, `name`, `user`, `library`, `library_version`, `age_s`, `idle_s`, `memory_bytes`, `flags`, `command` |
 //! | `clients --by WHAT` | The grouping field, `count`, and the sum of `memory_bytes` |
+//! | `clients --by user` | Also `write_cost`, `write_wait_ms` and `buffer_bytes`, which are null if only older members list the user |
 
 pub(crate) mod clients;
 pub(crate) mod slowlog;
@@ -100,7 +101,8 @@ impl List {
     }
 
     /// Replaces the rows by one for each value of `by`, with their `count` and these `sums`. A sum
-    /// is null if no row has a figure for it.
+    /// is null if no row has a figure for it. If `sums` includes `count`, that sum replaces the
+    /// number of rows.
     fn add_up(&mut self, by: &str, sums: &[&str]) {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for row in &self.rows {

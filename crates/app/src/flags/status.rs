@@ -93,7 +93,9 @@ pub(super) const CLIENTS: CommandTable = CommandTable {
                 Flag::value(
                     "by",
                     "WHAT",
-                    "Show totals grouped by last command, client (name or host), user or node.",
+                    "Show totals grouped by last command, client (name or host), user or node. \
+                     Totals by user include the write cost and waiting time of the last five \
+                     seconds, and the buffers, for all protocols.",
                 )
                 .offer(Offer::OneOf(&["command", "client", "user", "node"]))
                 .on_command_line_only(),

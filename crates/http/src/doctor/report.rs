@@ -10,6 +10,7 @@ use quorate_api::{Figures, MemberPolicy, Status};
 use quorate_env::CpuLoad;
 use serde::Serialize;
 
+use super::load::NodeLoad;
 use super::shard::Shard;
 
 /// The time by which keys expire may differ this much from the wall clock before it is reported.
@@ -178,6 +179,8 @@ pub struct Report {
     pub cores: u64,
     /// The recent CPU utilization. Lists no threads if the node does not report utilization.
     pub cpu: CpuLoad,
+    /// The recent load by user. Nodes before version 0.6.0 report none.
+    pub load: Option<NodeLoad>,
 }
 
 impl Report {
@@ -233,10 +236,11 @@ impl Report {
             obstacles: status.obstacles(),
             cores: number("cores"),
             cpu: super::cpu::of_figures(figures),
+            load: NodeLoad::of(figures),
         }
     }
 
-    /// Parses `INFO raft server clients memory shards`; `None` when it is something else.
+    /// Parses `INFO raft server clients memory shards load`; `None` when it is something else.
     pub fn parse(text: &str) -> Option<Self> {
         let mut report = Self { presentation: super::presentation::parse(text), ..Self::default() };
         for line in text.lines() {
@@ -305,6 +309,7 @@ impl Report {
         }
         report.unprotected_workers = super::eviction::unprotected_workers(text);
         report.cpu = super::cpu::of_info(text);
+        report.load = NodeLoad::parse(text);
         report.shards = Shard::parse_all(text, &report.id)?;
         (!report.role.is_empty()).then_some(report)
     }

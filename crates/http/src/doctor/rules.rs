@@ -20,6 +20,7 @@ pub type Clock<'a> = (&'a str, (i64, u64));
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     findings.extend(super::presentation::findings(answered));
+    findings.extend(super::culprit::findings(answered));
     findings.extend(super::shards::findings(from, answered));
     findings.extend(super::quotas::findings(answered));
     if answered.iter().any(|report| report.holds_expiry) {

@@ -64,12 +64,10 @@ fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<R
 /// Checks the permission to watch, and returns what the user may see about other clients.
 pub(super) fn authorize(client: &Client) -> Result<Visibility, Problem> {
     client.may_watch_traffic()?;
-    let may = |id: CommandId, word: &str| {
-        client.is_allowed(|known| rights::check_as(known, id, &[word.as_bytes()]))
-    };
     Ok(Visibility {
-        clients: may(CommandId::Client, "LIST")?,
-        users: may(CommandId::Acl, "USERS")? || may(CommandId::Acl, "LIST")?,
+        clients: client
+            .is_allowed(|known| rights::check_as(known, CommandId::Client, &[b"LIST"]))?,
+        users: client.is_allowed(rights::check_user_names)?,
     })
 }
 

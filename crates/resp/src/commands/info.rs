@@ -8,6 +8,7 @@
 //! zero. It divides the time of pipelined commands that complete together, whereas the percentiles
 //! record the full time for each command.
 
+mod load;
 mod shards;
 
 use quorate_api::alarm::{Alarm, AlarmKind};
@@ -22,6 +23,7 @@ use crate::commands::role::{host_and_port, leading};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::Reason;
+use crate::diagnostics::sight::{Kind, Sight};
 use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
@@ -39,7 +41,7 @@ struct Facts<'a> {
 type Section = fn(&Facts<'_>, &mut Lines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, Section); 17] = [
+const SECTIONS: [(&str, Section); 18] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -55,6 +57,7 @@ const SECTIONS: [(&str, Section); 17] = [
     ("Keyspace", keyspace),
     ("Raft", raft),
     ("Shards", shards::describe),
+    ("Load", load::describe),
     ("Sentinel", sentinel),
     ("Metrics", metrics),
 ];
@@ -63,8 +66,8 @@ const SECTIONS: [(&str, Section); 17] = [
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
 /// These are shown only by name. Tools take a server that has the first for a sentinel without
-/// data, the second repeats names of other sections, and the third may be long.
-const BY_NAME: [&str; 3] = ["Sentinel", "Metrics", "Shards"];
+/// data, the second repeats names of other sections, and the others may be long.
+const BY_NAME: [&str; 4] = ["Sentinel", "Metrics", "Shards", "Load"];
 
 /// Lines of the form `name:value`.
 #[derive(Default)]
@@ -542,8 +545,12 @@ fn members(lines: &mut Lines, status: &Status) {
 
 /// All that `/metrics` has. The samples of a figure with labels are numbered.
 fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
+    let shows_users = Sight::of(&facts.session.access).has(Kind::Users);
     for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
+            if !shows_users && labels.iter().any(|(label, _)| *label == "user") {
+                continue;
+            }
             let value = match value {
                 Value::Number(number) if labels.is_empty() => number.clone(),
                 Value::Number(number) => format!("value={number}"),

@@ -1,0 +1,131 @@
+//! Reads a node's recent load by user from the node's metrics or from `INFO load`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::Figures;
+
+/// Replaces a name that the caller may not see. Parentheses in real names are escaped.
+pub(super) const REDACTED: &str = "(redacted)";
+
+/// The load that clients put on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeLoad {
+    /// The used part of the buffer pool.
+    pub pool_used_bytes: u64,
+    /// The size of the buffer pool.
+    pub pool_limit_bytes: u64,
+    /// The load of each user.
+    pub users: Vec<UserUsage>,
+}
+
+/// The load that one ACL user puts on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserUsage {
+    /// The user's name, in which special characters are escaped as `\xNN`.
+    pub label: String,
+    /// The cost of the user's writes in the last few seconds.
+    pub write_cost: u64,
+    /// How long the user's writes waited in the last few seconds, summed over the shards.
+    pub write_wait: Duration,
+    /// The user's current part of the buffer pool.
+    pub buffer_bytes: u64,
+}
+
+impl NodeLoad {
+    pub(super) fn of(figures: &Figures) -> Option<Self> {
+        let mut users = BTreeMap::<&str, UserUsage>::new();
+        for (user, cost) in figures.numbers("user_recent_write_cost") {
+            users.entry(user).or_default().write_cost = cost;
+        }
+        for (user, seconds) in figures.numbers("user_recent_write_wait_seconds") {
+            users.entry(user).or_default().write_wait =
+                Duration::try_from_secs_f64(seconds).ok()?;
+        }
+        for (user, bytes) in figures.numbers("user_buffer_bytes") {
+            users.entry(user).or_default().buffer_bytes = bytes;
+        }
+        let users = users.into_iter().map(|(user, it)| UserUsage { label: user.to_owned(), ..it });
+        Some(Self {
+            pool_used_bytes: figures.sum("buffer_pool_used_bytes")?,
+            pool_limit_bytes: figures.sum("buffer_pool_limit_bytes")?,
+            users: users.collect(),
+        })
+    }
+
+    /// Parses the text of INFO. Returns `None` if the text has no valid load section.
+    pub fn parse(info: &str) -> Option<Self> {
+        let fields = || info.lines().filter_map(|line| line.split_once(':'));
+        let number = |wanted| fields().find(|(name, _)| *name == wanted)?.1.parse().ok();
+        let users = fields().filter(|(name, _)| name.starts_with("user_load"));
+        Some(Self {
+            pool_used_bytes: number("buffer_pool_used_bytes")?,
+            pool_limit_bytes: number("buffer_pool_limit_bytes")?,
+            users: users.map(|(_, value)| UserUsage::parse(value)).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Hides the names of all users.
+    pub(super) fn redact(&mut self) {
+        for user in &mut self.users {
+            REDACTED.clone_into(&mut user.label);
+        }
+    }
+}
+
+impl UserUsage {
+    fn parse(text: &str) -> Option<Self> {
+        let fields: BTreeMap<_, _> = text.split(',').filter_map(|it| it.split_once('=')).collect();
+        let wait_seconds = fields.get("write_wait_seconds")?.parse().ok()?;
+        Some(Self {
+            label: (*fields.get("user")?).to_owned(),
+            write_cost: fields.get("write_cost")?.parse().ok()?,
+            write_wait: Duration::try_from_secs_f64(wait_seconds).ok()?,
+            buffer_bytes: fields.get("buffer_bytes")?.parse().ok()?,
+        })
+    }
+
+    /// Returns the user's name without escape sequences.
+    pub fn name(&self) -> Vec<u8> {
+        let mut parts = self.label.split(r"\x");
+        let mut name = Vec::from(parts.next().unwrap_or_default());
+        for (digits, rest) in parts.filter_map(|part| part.split_at_checked(2)) {
+            name.extend(u8::from_str_radix(digits, 16));
+            name.extend_from_slice(rest.as_bytes());
+        }
+        name
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::figures::Kind;
+
+    use super::*;
+
+    #[test]
+    fn info_and_metrics_describe_the_same_load() {
+        let mut figures = Figures::default();
+        figures.gauge("buffer_pool_used_bytes", "", 4);
+        figures.gauge("buffer_pool_limit_bytes", "", 8);
+        for (name, value) in [
+            ("user_recent_write_cost", "9"),
+            ("user_recent_write_wait_seconds", "1.5"),
+            ("user_buffer_bytes", "3"),
+        ] {
+            figures.begin(name, Kind::Gauge, "");
+            figures.labelled(&[("user", r"a:\x2cb\xff")], value);
+        }
+        let info = "buffer_pool_used_bytes:4\r\nbuffer_pool_limit_bytes:8\r\n\
+                    user_load0:user=a:\\x2cb\\xff,write_cost=9,write_wait_seconds=1.500000,\
+                    buffer_bytes=3,future_field=1\r\n";
+        let load = NodeLoad::parse(info).unwrap();
+        assert_eq!(load.users[0].name(), b"a:,b\xff");
+        assert_eq!(NodeLoad::of(&figures), Some(load));
+    }
+
+    #[test]
+    fn an_older_node_reports_no_load() {
+        assert_eq!(NodeLoad::parse("raft_role:leader\r\n"), None);
+    }
+}
