@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from . import pages
-from .limit import DIVIDED, FLOOR_SECONDS, MIB, NEVER, ONLY, Case, Limit, Missing, Refusal
+from .limit import DIVIDED, FLOOR_SECONDS, MIB, NEVER, Case, Limit, Missing, Refusal
 from .nodes import Nodes
 from .stated import LIMITS
 from .trial import Trial, clear
@@ -118,7 +118,7 @@ def run(limit: Limit, case: Case, engine: str, clusters: Clusters) -> int:
     name, started = f"{limit.name}/{case.request.__name__} ({engine})", time.monotonic()
     ways = [(protocol, role) for protocol in case.protocols if protocol in options.via.split(",")
             for role in (["follower"] if case.is_single else options.through.split(","))]
-    if not ways or case.shards == (NEVER if options.shards else ONLY):
+    if not ways or (options.shards and case.shards == NEVER):
         return 0
     print(name)
     way, nodes = "start", clusters.nodes(case, engine)

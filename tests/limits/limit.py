@@ -7,8 +7,8 @@ from typing import Any
 
 KIB, MIB = 1024, 1024 * 1024
 RESP, HTTP, GRPC, JSON = "resp", "http", "grpc", "json"
-# What a case does with `--shards`: the same; nothing; it runs only then; it fills one shard's part of the limit.
-SAME, NEVER, ONLY, DIVIDED = "same", "never", "only", "divided"
+# What a case does with `--shards`: the same; nothing; it fills one shard's part of the limit.
+SAME, NEVER, DIVIDED = "same", "never", "divided"
 # Less processor time than this is mostly ticks and noise.
 FLOOR_SECONDS = 0.05
 FIGURE = re.compile(r"(?<![\w.])(\d{1,3}(?:,\d{3})+|\d+)(?: (KiB|MiB))?(?!\w)")

@@ -1,19 +1,17 @@
 """Cases for what all clients of a node share: connections, and memory for unfinished requests and unread replies."""
 
 import resource
-import signal
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import suppress
+from http.client import IncompleteRead
 
 from . import stated
-from .limit import GRPC, HTTP, KIB, MIB, NEVER, ONLY, RESP, Missing
-from .trial import Trial, names, pieces, until
-from .wire import Command, Resp, checked, fields, framed, message, readable
+from .limit import GRPC, HTTP, KIB, MIB, RESP, Missing, Refusal
+from .trial import Trial, concurrently, names, pieces
+from .wire import Command, Resp, checked, fields, framed, message
 
 OVERLOADED = "OVERLOADED|503.*overloaded|^14 "
-# So long that a node does not give up on the others while they are stopped.
-LONG_TICKS = "--tick-ms=1000"
 
 
 def need_files(count: int) -> None:
@@ -21,16 +19,17 @@ def need_files(count: int) -> None:
         raise Missing(f"a process may not open {count + 1000} files")
 
 
-def await_input(t: Trial, before: int, sent: int) -> None:
-    until("the node has read everything", lambda: t.info("total_net_input_bytes") >= before + sent)
-
-
 @stated.PIPELINE.case(None, far=4, short=True)
 def a_long_pipeline(t: Trial, size: int) -> None:
     assert t.run([["GET", "n"] if at % 2 else ["INCR", "n"] for at in range(size)])[-2:][size % 2] == -(-size // 2)
 
 
-@stated.UNREAD_OF_ONE.case(None, far=3)
+@stated.PIPELINE_BYTES.case(None, far=8)
+def a_pipeline_of_large_writes(t: Trial, size: int) -> None:
+    assert set(t.run([large_write(part) for part in pieces(size, 64 * KIB)])) == {"OK"}
+
+
+@stated.UNREAD_OF_ONE.case(None, far=2)
 def a_pipeline_that_is_written_before_it_is_read(t: Trial, size: int) -> None:
     link, parts = t.resp(is_slow=True), pieces(size, 16 * KIB)
     link.socket.sendall(b"".join(link.pack(["ECHO", b"v" * part]) for part in parts))
@@ -48,17 +47,35 @@ def begin_read(t: Trial) -> Callable[[], int]:
     return lambda: len(response.read())
 
 
-def leave_unread(t: Trial, size: int) -> tuple[int, list[Callable[[], int]]]:
-    parts = pieces(size, stated.VALUE.size)
-    t.prepare([["SET", "k", b"v" * parts[-1]]])
-    return parts[-1], [begin_read(t) for _ in parts]
-
-
-# The kernel takes up to 4 MiB of each reply.
-@stated.UNREAD.case(OVERLOADED, [RESP, HTTP], slack=64 * KIB, step=64 * MIB)
+@stated.UNREAD.case(None, [RESP, HTTP], single=True)
 def large_replies_that_nobody_reads(t: Trial, size: int) -> None:
-    length, reads = leave_unread(t, size)
-    assert [read() for read in reads] == [length] * len(reads)
+    length = stated.VALUE.size - 8 * KIB
+    t.prepare([["SET", "k", b"v" * length]])
+    count = size // length
+    assert concurrently(lambda _: begin_read(t)(), range(count)) == [length] * count
+    # The kernel takes up to 4 MiB of each reply.
+    assert kept_replies(t, 2 * count, length) <= count + 1
+
+
+def kept_replies(t: Trial, count: int, length: int) -> int:
+    """Leaves `count` replies unread, and then returns how many the node has neither refused nor evicted."""
+    reads, kept = [], 0
+    for _ in range(count):
+        with suppress(Refusal):
+            reads.append(begin_read(t))
+    for read in reads:
+        with suppress(Refusal, OSError, IncompleteRead):
+            kept += read() == length
+    return kept
+
+
+@stated.LARGEST_POOL.case(None, single=True, flags=["--max-memory=6gb"])
+def the_pool_of_a_large_node(t: Trial, size: int) -> None:
+    length = stated.VALUE.size - 8 * KIB
+    t.prepare([["SET", "k", b"v" * length]])
+    count = size // length
+    assert kept_replies(t, count, length) == count
+    assert kept_replies(t, 2 * count, length) <= (size + stated.SMALLEST_POOL.size) // length
 
 
 @stated.UNREAD.case(None, [GRPC], slack=64 * KIB, step=64 * MIB, far=3)
@@ -73,115 +90,76 @@ def large_responses_wait_their_turn(t: Trial, size: int) -> None:
 
 
 @stated.UNREAD_FREE.case(None, single=True)
-def small_replies_pass_while_large_ones_are_refused(t: Trial, size: int) -> None:
-    t.prepare([["SET", "small", b"v" * (size - 16)], ["SET", "large", b"v" * (size + 1)]])
-    leave_unread(t, stated.UNREAD.size)
-    for length in (8 * MIB, MIB, size + 1):
-        t.prepare([["SET", "k", b"v" * length]])
-        fill_up(t)
-    assert len(t.ask("GET", "small")) == size - 16 and t.link("GET", "large").startswith("OVERLOADED")
+def small_replies_pass_while_large_ones_fill_the_pool(t: Trial, size: int) -> None:
+    t.prepare([["SET", "small", b"v" * (size - KIB)], ["SET", "k", b"v" * stated.VALUE.size]])
+    for _ in pieces(2 * stated.UNREAD.size, stated.VALUE.size):
+        begin_read(t)
+        assert len(t.ask("GET", "small")) == size - KIB
 
 
-def fill_up(t: Trial) -> None:
-    """Leaves the value of `k` unread until that is refused."""
-    while True:
-        link = t.resp(is_slow=True)
-        link.socket.sendall(link.pack(["GET", "k"]) * 128)
-        if link.file.peek(1).startswith(b"-"):
-            return
+def paused_client(t: Trial) -> Resp:
+    """Returns a connection whose two unread replies exceed its share of the smallest pool."""
+    t.prepare([["SET", "k", b"v" * stated.VALUE.size]])
+    link = t.resp(is_slow=True)
+    link.socket.sendall(link.pack(["GET", "k"]) * 2)
+    link.file.peek(1)
+    return link
 
 
-@stated.UNREAD_STALL.case(None, single=True)
-def a_client_that_reads_nothing_loses_its_place(t: Trial, size: int) -> None:
-    started = time.monotonic()
-    leave_unread(t, 2 * stated.UNREAD.size)
+@stated.PAUSED_INPUT.case(None, single=True, flags=stated.SMALL_NODE)
+def a_paused_client_can_finish_writing_its_pipeline(t: Trial, size: int) -> None:
+    link, parts = paused_client(t), pieces(size - MIB, 16 * KIB)
+    link.socket.sendall(b"".join(link.pack(["ECHO", b"v" * part]) for part in parts))
+    assert [len(reply) for reply in link.exchange(b"", 2 + len(parts))[2:]] == parts
 
-    def is_answered() -> bool:
-        time.sleep(1)
-        return isinstance(t.link("GET", "k"), bytes)
-    until("a stalled client is closed", is_answered)
+
+@stated.UNREAD_STALL.case(None, single=True, flags=stated.SMALL_NODE)
+def a_client_that_only_writes_is_disconnected(t: Trial, size: int) -> None:
+    link, started = paused_client(t), time.monotonic()
+    request = link.pack(["ECHO", b"v" * MIB])
+    with suppress(ConnectionError):
+        while time.monotonic() - started < 4 * size / 1000:
+            link.socket.sendall(request)
+        raise AssertionError("the client is still connected")
     assert time.monotonic() - started >= size / 1000
 
 
-@stated.UNFINISHED.case(OVERLOADED, [RESP], slack=16 * MIB)
-def transactions_that_are_not_finished(t: Trial, size: int) -> None:
-    parts = pieces(size, 16 * MIB)
-    links = [t.resp() for _ in parts]
-    for link, part in zip(links, parts, strict=True):
-        writes: list[Command] = [["SET", "k", b"v" * (piece - 28)] for piece in pieces(part, 16 * KIB)]
-        link.run([["MULTI"], *writes])
-    assert all(link.ask("EXEC") for link in links)
+@stated.SMALLEST_POOL.case(None, [RESP], far=4, flags=stated.SMALL_NODE)
+def transactions_wait_for_memory(t: Trial, size: int) -> None:
+    def transact(part: int) -> object:
+        return t.resp().run([["MULTI"], *map(large_write, pieces(part, 16 * KIB)), ["EXEC"]])[-1]
+    assert all(concurrently(transact, pieces(size, 16 * MIB)))
 
 
-@stated.UNFINISHED.case(OVERLOADED, slack=MIB, step=64 * MIB)
-def requests_that_are_not_finished(t: Trial, size: int) -> None:
-    def begin(part: int) -> Callable[[], object]:
+@stated.SMALLEST_POOL.case(None, far=3, flags=stated.SMALL_NODE)
+def requests_wait_for_memory(t: Trial, size: int) -> None:
+    def write(part: int) -> None:
         if t.protocol == RESP:
-            link = t.resp()
-            link.socket.sendall(link.pack(["SET", "k", b"v" * part])[:-3])
-            return lambda: link.exchange(b"v\r\n", 1)
-        if t.protocol == HTTP:
-            http = t.http()
-            http.socket.sendall(b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (part, b"v" * (part - 1)))
-
-            def finish_body() -> object:
-                if not readable([http.socket]):
-                    http.socket.sendall(b"v")
-                return http.answer()
-            return finish_body
-        grpc = t.grpc()
-        call = grpc.open("KV/Put")
-        grpc.send(call, framed(message((1, b"k"), (2, b"v" * part)))[:-1])
-
-        def finish_call() -> object:
-            grpc.send(call, b"v", is_last=True)
-            return grpc.receive(call)
-        return finish_call
-    for finish in [begin(part) for part in pieces(size, 16 * MIB)]:
-        finish()
+            t.resp().ask(*large_write(part))
+        elif t.protocol == HTTP:
+            t.http().ask("PUT", "/v1/kv/k", b"v" * part)
+        else:
+            t.grpc().ask("KV/Put", message((1, b"k"), (2, b"v" * part)))
+    concurrently(write, pieces(size, 16 * MIB))
 
 
-def queue(t: Trial, size: int, command: Callable[[int], Command]) -> None:
-    """Sends commands of `size` bytes in all while the other nodes are stopped."""
-    parts = pieces(size, MIB)
-    links, requests = [t.resp() for _ in parts], {part: Resp.pack(command(part)) for part in set(parts)}
-    before = t.info("total_net_input_bytes")
-    with ExitStack() as stopped:
-        for node in t.nodes.all:
-            node.process.send_signal(signal.SIGSTOP)
-            stopped.callback(node.process.send_signal, signal.SIGCONT)
-        # The sockets take it all first: a node gives up on a command after a few seconds.
-        for link, part in zip(links, parts, strict=True):
-            link.socket.sendall(requests[part])
-        t.node.process.send_signal(signal.SIGCONT)
-        await_input(t, before, sum(len(requests[part]) for part in parts))
-    # Other errors say that a command has waited too long for the stopped nodes.
-    checked([reply for link in links if "too many commands wait" in str(reply := link.read())])
+@stated.SMALLEST_POOL.case(None, [HTTP], far=3, flags=stated.SMALL_NODE)
+def commands_over_http_wait_for_memory(t: Trial, size: int) -> None:
+    assert set(concurrently(lambda part: t.ask(*large_write(part)), pieces(size, 16 * MIB))) == {"OK"}
+
+
+@stated.SMALLEST_POOL.case(None, [RESP], far=4, flags=stated.SMALL_NODE)
+def reads_wait_for_memory(t: Trial, size: int) -> None:
+    assert set(concurrently(lambda part: t.resp().ask("EXISTS", *names(32, part // 32 - 8)), pieces(size, MIB))) == {0}
+
+
+@stated.FORWARDED.case(None, step=96 * MIB)
+def concurrent_writes_never_fill_the_queue_of_the_leader(t: Trial, size: int) -> None:
+    assert set(concurrently(lambda part: t.resp().ask(*large_write(part)), pieces(size, MIB))) == {"OK"}
 
 
 def large_write(part: int) -> Command:
     return ["SET", "k", b"v" * (part - 32)]
-
-
-@stated.QUEUED.case("too many commands wait", slack=MIB, step=4 * MIB, flags=[LONG_TICKS], shards=NEVER)
-def reads_that_wait(t: Trial, size: int) -> None:
-    queue(t, size, lambda part: ["EXISTS", *names(32, part // 32 - 8)])
-
-
-# What a leader has proposed is no longer queued.
-@stated.QUEUED.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS], shards=NEVER)
-def writes_that_wait(t: Trial, size: int) -> None:
-    queue(t, size, large_write)
-
-
-@stated.QUEUED_WRITES.case("too many commands wait", slack=MIB, step=96 * MIB, flags=[LONG_TICKS, "--max-memory=64mb"], shards=NEVER)
-def writes_that_wait_on_a_small_node(t: Trial, size: int) -> None:
-    queue(t, size, large_write)
-
-
-@stated.ROUTED.case("too many commands wait for shard", slack=MIB, step=4 * MIB, flags=[LONG_TICKS], shards=ONLY)
-def writes_that_wait_for_a_shard(t: Trial, size: int) -> None:
-    queue(t, size, large_write)
 
 
 def ping(links: Sequence[Resp]) -> None:

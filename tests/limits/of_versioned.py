@@ -5,8 +5,8 @@ import itertools
 from . import stated
 from .fronts import Delete, Get, Op, Put, Txn, b64, check_created, to_json, watch_request
 from .limit import FLOOR_SECONDS, GRPC, HTTP, JSON, KIB, MIB, RESP
-from .trial import Trial, chunks, names, pieces, until
-from .wire import DEADLINE_SECONDS, Call, Grpc, fields, message, readable
+from .trial import Trial, chunks, concurrently, names, pieces, until
+from .wire import DEADLINE_SECONDS, Call, Grpc, fields, framed, message, readable
 
 TOO_MANY = "too many operations|at most 128|nested"
 TOO_LARGE = "too large|larger than|exceeds|more than|at most|but the limit is"
@@ -214,6 +214,16 @@ def many_calls_of_a_connection(t: Trial, size: int) -> None:
         pass
 
 
+@stated.CONNECTION_STREAMS.case(None, single=True)
+def short_calls_on_all_announced_streams(t: Trial, size: int) -> None:
+    link = t.grpc()
+    assert link.streams_max == size
+    calls = [link.open("KV/Put") for _ in range(size)]
+    for call in calls:
+        link.send(call, framed(message((1, b"k"), (2, b"v"))), is_last=True)
+    assert all(fields(link.receive(call), 1) for call in calls)
+
+
 @stated.CALLS.case("^14 .*calls at a time")
 def many_calls_of_a_node(t: Trial, size: int) -> None:
     await_no_watchers(t)
@@ -267,17 +277,15 @@ def a_slow_watcher_misses_nothing(t: Trial, size: int) -> None:
     read_all_events(t, size, 1)
 
 
-@stated.UNREAD_EVENTS.case(None, step=128 * MIB)
+@stated.SMALLEST_POOL.case(None, [GRPC], far=4, flags=stated.SMALL_NODE)
 def many_slow_watchers_miss_nothing(t: Trial, size: int) -> None:
     read_all_events(t, size, 16)
 
 
-# The kernel takes up to 4 MiB for each watcher.
-@stated.HTTP_EVENTS.case("the stream has ended", slack=MIB, step=96 * MIB)
+@stated.SMALLEST_POOL.case(None, [HTTP], far=4, flags=stated.SMALL_NODE)
 def many_slow_watchers_over_http(t: Trial, size: int) -> None:
     await_no_watchers(t)
     parts = pieces(size, 16 * MIB)
     changes = [t.watching_front(is_slow=True).watch(b"a", b"z") for _ in parts]
     t.link.ask("VKV.PUT", "k", b"v" * parts[0])
-    until("every watcher has its change, or has ended", lambda: t.watchers() < len(parts) or size < stated.HTTP_EVENTS.size)
-    assert all(change() for change in changes)
+    assert all(concurrently(lambda change: change(), changes))

@@ -25,11 +25,13 @@ def table(text: str, heading: str, columns: slice) -> dict[str, list[int]]:
 
 
 def constants(read: Read) -> dict[str, int]:
-    values: dict[str, int] = {}
-    for name, expression in re.findall(r"^pub const (\w+): \w+ =\s+([^;]+);", read(CONSTANTS), re.MULTILINE):
+    expressions = dict(re.findall(r"^pub const (\w+): \w+ =\s+([^;]+);", read(CONSTANTS), re.MULTILINE))
+
+    def value(name: str) -> int:
+        operands = {other: value(other) for other in re.findall(r"\b[A-Z]\w+", expressions[name])}
         # Rust's arithmetic on integers is Python's, except for the division.
-        values[name] = eval(expression.replace("/", "//"), {"__builtins__": {}}, values)
-    return values
+        return int(eval(expressions[name].replace("/", "//"), {"__builtins__": {}}, operands))
+    return {name: value(name) for name in expressions}
 
 
 def in_pages(limits: Sequence[Limit], read: Read) -> Iterator[str]:

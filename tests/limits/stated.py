@@ -110,25 +110,25 @@ WATCHERS = limit("watchers", "65,536", ONLY_GRPC, "WATCHERS_MAX", row("watchers 
 WATCHED_RANGES = limit("watched-ranges", "64 MiB", [HTTP, *ETCD], "WATCHER_BYTES_MAX", row("watchers of versioned keys"))
 SMALL_REQUEST = limit("etcd-small-request", "256 KiB", ETCD, "ETCD_SMALL_REQUEST_BYTES_MAX")
 CONNECTION_CALLS = limit("etcd-connection-calls", "4096", ONLY_GRPC, "ETCD_CONNECTION_CALLS_MAX", row(CALLS_ROW))
+CONNECTION_STREAMS = limit("etcd-connection-streams", "5,120", ONLY_GRPC, "", row(CALLS_ROW))
 CALLS = limit("etcd-calls", "65,536", ONLY_GRPC, "ETCD_CALLS_MAX", row("concurrent etcd calls per node"))
-UNREAD_EVENTS = limit("etcd-unread-events", "256 MiB", ONLY_GRPC, "", row("unread etcd watch events"))
 CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row("unread etcd watch events"))
 
 # What all clients of a node share
 
+SMALL_NODE = ["--max-memory=480mb"]
 PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("commands awaiting a reply, per connection"))
 UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies per connection", "1 MiB"))
-UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies per node"), row("unread etcd responses per node"),
+PIPELINE_BYTES = limit("pipeline-bytes", "8 MiB", ONLY_RESP, "PIPELINE_BYTES_MAX", row("commands awaiting a reply, per connection"))
+SMALLEST_POOL = limit("smallest-pool", "80 MiB", [RESP, HTTP, GRPC], "BUFFER_POOL_BYTES_MIN", row("buffer pool"),
+                      http("request bodies and unread watch events, all connections"))
+LARGEST_POOL = limit("largest-pool", "512 MiB", ONLY_HTTP, "BUFFER_POOL_BYTES_MAX", row("buffer pool"))
+UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies per node", "80 MiB"),
                http("unread responses, all connections"))
-UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies per node"))
+UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("buffer pool"))
+PAUSED_INPUT = limit("paused-input", "64 MiB", ONLY_RESP, "", row("further input from a paused Redis client that reads nothing"))
 UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
-WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("results of at least 4 KiB that are queued behind unread replies"),
-                        elsewhere=("crates/replica/src/session/tests.rs::answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own",
-                                   "a client can't choose how far the node reads ahead of it"))
-UNFINISHED = limit("unfinished", "256 MiB", [RESP, HTTP, GRPC], "PENDING_BYTES_MAX", row("concurrent etcd calls per node"),
-                   http("bodies of unfinished requests, all connections"))
-QUEUED = limit("queued", "256 MiB", ONLY_RESP, "", row("queued commands per node"))
-QUEUED_WRITES = limit("queued-writes-of-a-small-node", "80 MiB", ONLY_RESP, "", row("queued commands per node"))
+FORWARDED = limit("forwarded", "256 MiB", ONLY_RESP, "PENDING_BYTES_MAX")
 CONNECTIONS = limit("connections", "10,000", ONLY_RESP, "CONNECTIONS_MAX", row("Redis connections per node"))
 OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("connections of all protocols per node"), http("connections"))
 
@@ -166,7 +166,6 @@ LINGER = limit("http-discarded", "40 MiB", ONLY_HTTP, "HTTP_LINGER_BYTES_MAX", h
 LISTED_KEYS = limit("http-listed-keys", "1000", ONLY_HTTP, "", http("keys and prefixes together"))
 LISTED_VERSIONED = limit("http-listed-versioned-keys", "10,000", ONLY_HTTP, "", http("| `limit` | 1 to"))
 EVENT_READERS = limit("http-event-readers", "1024", ONLY_HTTP, "", http("readers of `/v1/events`"))
-HTTP_EVENTS = limit("http-unread-events", "256 MiB", ONLY_HTTP, "", http("unread watch events, all connections"))
 HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("time to send the headers", "20"), row("HTTP", "20"))
 STALL_TIME = limit("http-stall-time", "75", ONLY_HTTP, "", http("a stalled request or response"))
 IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time between requests"),
@@ -189,14 +188,6 @@ STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES
 
 # With shards
 
-ROUTER_TESTS, ROUTED_ROW = "crates/shards/src/router/tests.rs", "with shards: commands queued for shards"
-ROUTED = limit("routed", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW))
-ROUTED_BEYOND = limit("routed-beside-a-full-shard", "128 MiB", ONLY_RESP, "", row(ROUTED_ROW),
-                      elsewhere=(f"{ROUTER_TESTS}::commands_for_a_member_that_stands_still_are_limited_and_other_shards_go_on",
-                                 "a client can't stop one shard alone"))
-ROUTED_ANSWERS = limit("routed-answers", "256 MiB", ONLY_RESP, "", row("with shards: large replies in transit from shards to connections", "1 MiB"),
-                       elsewhere=(f"{ROUTER_TESTS}::beyond_the_limit_on_untaken_answers_a_read_is_refused_but_no_write",
-                                  "a client can't choose how far the node reads ahead of it"))
 ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
                         row("with shards: keyspace events and messages from scripts, queued for publication by the root group"),
                         elsewhere=("crates/node/src/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from typing import Any
 
@@ -26,6 +27,12 @@ def names(count: int, length: int = 8, first: int = 0) -> list[bytes]:
 
 def chunks(items: Sequence[Any], count: int) -> Iterator[Sequence[Any]]:
     return (items[at:at + count] for at in range(0, len(items), count))
+
+
+def concurrently(work: Callable[[Any], Any], items: Sequence[Any]) -> list[Any]:
+    """Gives each client a thread. A client that waited for another would be evicted as stalled."""
+    with ThreadPoolExecutor(len(items)) as threads:
+        return list(threads.map(work, items))
 
 
 def until(what: str, question: Callable[[], object]) -> None:
@@ -107,7 +114,6 @@ class Trial(ExitStack):
     def prepare(self, commands: Sequence[Command]) -> None:
         """Commands that must work at any size."""
         try:
-            # A node refuses writes that have queued for seconds.
             for some in chunks(commands, 16):
                 self.link.run(some)
         except Refusal as refusal:

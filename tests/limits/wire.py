@@ -159,6 +159,7 @@ class Grpc:
             raise Missing("no hpack: pip install hpack") from None
         self.decoder, self.socket, self.calls = hpack.Decoder(), connect(port, is_slow), dict[int, Call]()
         self.window = self.call_window = FIRST_WINDOW
+        self.streams_max = 0
         self.input, self.has_settings, self.is_told_to_leave = bytearray(), False, False
         self.socket.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         self.put(SETTINGS, 0, 0, struct.pack(">HI", 4, WIDE_WINDOW))
@@ -181,7 +182,11 @@ class Grpc:
         (kind, flags, number), payload = struct.unpack(">BBI", self.input[3:9]), bytes(self.input[9:9 + length])
         del self.input[:9 + length]
         if kind == SETTINGS and not flags:
-            self.call_window, self.has_settings = dict(struct.iter_unpack(">HI", payload)).get(4, self.call_window), True
+            settings = dict(struct.iter_unpack(">HI", payload))
+            change = settings.get(4, self.call_window) - self.call_window
+            for each in self.calls.values():
+                each.window += change
+            self.call_window, self.streams_max, self.has_settings = self.call_window + change, settings.get(3, self.streams_max), True
             self.put(SETTINGS, 1, 0, b"")
         elif kind == PING and not flags:
             self.put(PING, 1, 0, payload)
@@ -210,7 +215,7 @@ class Grpc:
     def send(self, call: Call, data: bytes, is_last: bool = False) -> None:
         at = 0
         while at < len(data) and not call.has_ended:
-            if count := min(len(data) - at, FRAME_BYTES, self.window, call.window):
+            if (count := min(len(data) - at, FRAME_BYTES, self.window, call.window)) > 0:
                 self.put(DATA, is_last and at + count == len(data), call.number, data[at:at + count])
                 at, self.window, call.window = at + count, self.window - count, call.window - count
             else:

@@ -35,6 +35,7 @@ pub(crate) fn server(
         consistency: node.consistency,
         txn_limits: http.txn_limits,
         http_port,
+        buffers: node.buffers.clone(),
         audit: http.audit.clone(),
         shutdown: http.shutdown.clone(),
     };
@@ -57,6 +58,7 @@ pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts:
                 addr: peer.addr.clone(),
                 certified_names: peer.certified_names.clone(),
                 is_encrypted: peer.is_encrypted,
+                account: peer.account.clone(),
             };
             let read = async |most| body.read(most).await.map_err(|error| refusal(error, most));
             let serving = gateway::serve(Rc::clone(&etcd), (head, origin), read, respond);
@@ -69,7 +71,6 @@ pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts:
 fn refusal(error: BodyError, bytes_max: usize) -> Status {
     match error {
         BodyError::TooLarge => Status::too_large(bytes_max),
-        BodyError::Overloaded => Status::NODE_IS_BUSY,
         BodyError::Broken => Status::new(Code::InvalidArgument, "the request body is incomplete"),
     }
 }

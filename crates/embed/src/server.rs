@@ -623,6 +623,7 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
         clock: Some(Arc::clone(&env.clock)),
         txn_limits: quorate_api::versioned::TxnLimits::new(node.txn_ops_max),
         env: Some(env.clone()),
+        buffers: node.buffers.clone(),
         ..quorate_http::Options::new(node.version)
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use quorate_api::acl::{AclVersion, Caller, Ended, Known, Proof};
-use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::audit::{OpenRecord, Outcome, Record, Sender, Subject};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
@@ -74,6 +74,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         self.server.calls.update(|calls| calls - 1);
         self.peer.calls.update(|calls| calls - 1);
+        self.peer.long_calls.update(|calls| calls - usize::from(self.method.is_long_lived()));
     }
 }
 
@@ -123,11 +124,17 @@ impl Call {
         caller: Option<Caller>,
     ) -> Result<Self, Status> {
         peer.has_logged_in.update(|has| has || caller.is_some());
-        let calls_max = match peer.has_logged_in.get() {
-            true => ETCD_CONNECTION_CALLS_MAX,
-            false => ETCD_STRANGER_CALLS_MAX,
+        if let Some(caller) = &caller {
+            peer.origin.account.set_user(&caller.name());
+        }
+        // Short calls wait in the client instead, at HTTP/2's limit on streams.
+        let (calls, calls_max) = match peer.has_logged_in.get() {
+            true => {
+                (method.is_long_lived().then(|| peer.long_calls.get()), ETCD_CONNECTION_CALLS_MAX)
+            }
+            false => (Some(peer.calls.get()), ETCD_STRANGER_CALLS_MAX),
         };
-        if peer.calls.get() >= calls_max {
+        if calls.is_some_and(|calls| calls >= calls_max) {
             let why =
                 format!("this connection has reached its limit of {calls_max} calls at a time");
             return Err(Status::TOO_MANY_REQUESTS.because(why));
@@ -143,6 +150,7 @@ impl Call {
     fn counted(self) -> Self {
         self.server.calls.update(|calls| calls + 1);
         self.peer.calls.update(|calls| calls + 1);
+        self.peer.long_calls.update(|calls| calls + usize::from(self.method.is_long_lived()));
         self
     }
 
@@ -172,21 +180,27 @@ impl Call {
     }
 
     async fn only_request(&self, wire: &dyn Wire) -> Result<Bytes, Status> {
-        let request = self.in_time(poll_fn(|cx| wire.poll_receive(cx, self.request_bytes_max())));
-        request
+        let request = poll_fn(|cx| wire.poll_receive(cx, self.request_bytes_max()));
+        self.in_time(wire, request)
             .await?
             .ok_or_else(|| Status::invalid("the client closed the call without sending a request"))
     }
 
     /// Waits for the client, but not for ever. Most requests are there at once, and need no timer.
+    /// The timer starts again after the request has waited for memory.
     pub(crate) async fn in_time<T>(
         &self,
+        wire: &dyn Wire,
         request: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         let (mut request, mut overdue) = (pin!(request), None);
         poll_fn(|cx| {
             if let Poll::Ready(request) = request.as_mut().poll(cx) {
                 return Poll::Ready(request);
+            }
+            if wire.awaits_memory() {
+                overdue = None;
+                return Poll::Pending;
             }
             let overdue = overdue.get_or_insert_with(|| self.server.env.clock.sleep(REQUEST_TIME));
             let late = || {
@@ -286,6 +300,11 @@ impl Call {
         self.server.audit.note(Outcome::Failed, || self.signed(record()));
     }
 
+    /// Returns the user and connection to which the node attributes this call's commands.
+    pub(crate) fn sender(&self) -> Rc<Sender> {
+        self.peer.sender(&self.server, self.caller.as_ref().map(Caller::name))
+    }
+
     pub(crate) fn signed(&self, record: Record) -> Record {
         record.by(self.peer.actor(self.caller.as_ref().map(Caller::name)))
     }
@@ -368,7 +387,7 @@ impl Call {
             let write = || Record::of_write(command.spec, 0, command.args.as_args());
             *record = Some(self.server.audit.begin_write(|| self.signed(write())));
         }
-        Ok(self.server.execute(rights, command).await)
+        Ok(self.server.execute(rights, Some(self.sender()), command).await)
     }
 
     /// Runs work that may last for ever, unless the client must turn to another node: this one

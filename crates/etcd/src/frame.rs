@@ -39,6 +39,12 @@ impl Deframer {
         self.begun.len() + self.piece.len()
     }
 
+    /// Returns the length of the next message, if its prefix has arrived.
+    pub(crate) fn announced(&self) -> Option<usize> {
+        let mut bytes = (&self.begun[..]).chain(&self.piece[..]);
+        bytes.try_get_u8().and_then(|_| bytes.try_get_u32()).ok().map(|length| length as usize)
+    }
+
     /// The next message, if all of it has arrived.
     ///
     /// # Errors

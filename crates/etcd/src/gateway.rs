@@ -62,7 +62,7 @@ pub async fn serve(
     read_body: impl AsyncFnOnce(usize) -> Result<Bytes, Status>,
     respond: oneshot::Sender<Response>,
 ) {
-    let peer = Rc::new(Peer::new(&server, origin));
+    let peer = Rc::new(Peer::new(origin));
     let (chunks, rest) = mpsc::channel(1);
     let exchange = Exchange {
         server: &server,
@@ -85,7 +85,15 @@ pub async fn serve(
     let mut serving = Box::pin(async {
         let metadata = Metadata::of(&head.headers, METADATA);
         let call = Call::begin(&server, &peer, (method, format), metadata).await?;
-        let body = call.in_time(read_body(call.request_bytes_max())).await?;
+        let reading = read_body(call.request_bytes_max());
+        // A user's body may wait for memory, so only the HTTP server can tell if it has stalled.
+        let body = if call.is_stranger() {
+            call.in_time(&exchange, reading).await?
+        } else {
+            reading.await?
+        };
+        // The body stays charged until the call has been answered.
+        let _charged = body.clone();
         exchange.requests.replace(Requests { body: Some(body), method: Some(method) });
         services::serve(&call, &exchange).await
     });
@@ -222,6 +230,10 @@ impl Wire for Exchange<'_> {
         // What is not JSON goes on whole, and is refused by whoever decodes it.
         let end = values.next().map(|value| value.map_or(rest.len(), |_| values.byte_offset()));
         Poll::Ready(Ok(end.map(|end| rest.split_to(end))))
+    }
+
+    fn awaits_memory(&self) -> bool {
+        false
     }
 
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {

@@ -5,7 +5,9 @@
 
 mod cork;
 mod inbound;
+mod requests;
 mod stream;
+mod windows;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -18,19 +20,19 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::HeaderValue;
-use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, HTTP_HEADER_BYTES_MAX, UNREAD_STALL_MS_MAX};
+use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, HTTP_HEADER_BYTES_MAX};
 use quorate_env::Stream;
 
 use self::cork::Cork;
+use self::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, Windows};
 use crate::peer::{Held, Origin, Peer};
 use crate::server::Server;
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// What a client may send on one stream before we have read it.
-const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// Larger than that, so that a stream which we don't read leaves space for the others.
-const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
+/// Clients queue their calls beyond this number. Long-lived calls are refused earlier, so they can
+/// never occupy all streams and make that queue wait for ever.
+const STREAMS_MAX: usize = ETCD_CONNECTION_CALLS_MAX + 1024;
 /// The memory for small frames that wait, at 256 bytes each; more end the connection. A client may
 /// fill the window of a stream with the renewals of its leases, each in a frame of its own.
 const SMALL_FRAMES_BYTES_MAX: usize = 32 * STREAM_WINDOW_BYTES as usize;
@@ -46,9 +48,8 @@ const LOADING_TIME: Duration = Duration::from_secs(10);
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 /// How long a client has for the first frames of HTTP/2.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// While others wait for the memory, a client must read one part in so many of what waits for it
-/// within each [`UNREAD_STALL_MS_MAX`].
-const READ_SHARE_MIN: usize = 8;
+/// How long a client has to log in, and then again to leave.
+const LOGIN_TIME: Duration = Duration::from_secs(30);
 
 type Connection = h2::server::Connection<Cork, Held>;
 
@@ -63,7 +64,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
         }
         clock.sleep(LOADING_PAUSE).await;
     }
-    let peer = Rc::new(Peer::new(&server, Origin::of(&stream)));
+    let peer = Rc::new(Peer::new(Origin::of(&stream, server.buffers.account())));
     let cork = Cork::new(stream);
     let serving = async { serve_calls(&server, &peer, handshake(&server, &cork).await?).await };
     let _open = Open::new(&server);
@@ -96,8 +97,7 @@ async fn handshake(server: &Server, cork: &Cork) -> io::Result<Connection> {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_send_buffer_size(UNSENT_BYTES_MAX)
             .max_header_list_size(number(HTTP_HEADER_BYTES_MAX))
-            // Clients wait in silence at this limit. Ours is lower, and its refusal says why.
-            .max_concurrent_streams(number(2 * ETCD_CONNECTION_CALLS_MAX))
+            .max_concurrent_streams(number(STREAMS_MAX))
             .max_pending_accept_reset_streams(EARLY_CANCELS_MAX)
             .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
             .handshake(cork.clone())
@@ -115,11 +115,20 @@ async fn serve_calls(
     peer: &Rc<Peer>,
     mut connection: Connection,
 ) -> io::Result<()> {
+    let (windows, account) = (Windows::default(), &peer.origin.account);
     let mut calls = FuturesUnordered::new();
     let (mut shut_down, mut is_closing) = (pin!(server.shut_down()), false);
     let is_unwelcome = Cell::new(false);
     let mut overdue = pin!(overdue(server, peer, &is_unwelcome));
     poll_fn(|cx| {
+        if account.poll_evicted(cx).is_ready() {
+            tracing::warn!(
+                peer = peer.origin.addr,
+                bytes = account.bytes(),
+                "closing a stalled gRPC connection, because other clients need its buffer memory"
+            );
+            return Poll::Ready(Ok(()));
+        }
         if overdue.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Ok(()));
         }
@@ -129,12 +138,13 @@ async fn serve_calls(
         }
         // Order matters: the responses that are ready now leave in one write.
         while calls.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
+        windows.adjust(cx, &mut connection);
         let mut begun = 0;
         while let Poll::Ready(next) = connection.poll_accept(cx) {
             let Some((request, respond)) = next.transpose().map_err(io::Error::other)? else {
                 return Poll::Ready(Ok(()));
             };
-            calls.push(stream::serve(server, peer, request, respond));
+            calls.push(stream::serve(server, peer, &windows, request, respond));
             begun += 1;
             if begun == TURN_CALLS_MAX {
                 server.env.tasks.wake_later(cx.waker());
@@ -142,26 +152,23 @@ async fn serve_calls(
             }
         }
         while begun > 0 && calls.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
+        windows.adjust(cx, &mut connection);
+        peer.report_waiting(windows.incomplete.get());
         Poll::Pending
     })
     .await
 }
 
-/// Resolves when the connection must be closed: its client does not read while the memory for
-/// responses is used up, or has not logged in. Such a client is first asked to leave, so that it
-/// loses no call that is on its way.
+/// Resolves when the connection must be closed, because its client has not logged in. Such a client
+/// is first asked to leave, so that it loses no call that is on its way.
 async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
     loop {
-        let (missed, taken) = (peer.missed_bytes(), peer.taken_bytes());
-        server.env.clock.sleep(Duration::from_millis(UNREAD_STALL_MS_MAX)).await;
-        // Reading a little is not enough: a client may renew its leases while its watches stall.
-        let is_slow = peer.taken_bytes().wrapping_sub(taken) < missed / READ_SHARE_MIN;
-        let is_stalled = peer.missed_bytes() > 0 && is_slow;
+        server.env.clock.sleep(LOGIN_TIME).await;
         let is_stranger = !peer.has_logged_in.get()
             && server.tokens.anybody(&server.api.roster().users()).is_none()
             && server.api.roster().users().certified(&peer.origin.certified_names).is_err();
-        if is_stalled || is_unwelcome.replace(is_stranger) && is_stranger {
-            tracing::debug!(peer = peer.origin.addr, is_stalled, "a gRPC connection is overdue");
+        if is_unwelcome.replace(is_stranger) && is_stranger {
+            tracing::debug!(peer = peer.origin.addr, "a gRPC connection is overdue");
             return;
         }
     }

@@ -117,6 +117,11 @@ impl Method {
         matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::Snapshot)
     }
 
+    /// True if a call may stay open indefinitely.
+    pub(crate) fn is_long_lived(self) -> bool {
+        self.is_streaming() || self.waits_for_other_clients()
+    }
+
     /// True if a call waits until another client releases a lock or resigns.
     pub(crate) fn waits_for_other_clients(self) -> bool {
         matches!(self, Self::Lock | Self::Campaign)

@@ -1,14 +1,18 @@
 //! Holds the state of a connected client, and accounts for the memory of its unread responses.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use quorate_api::acl::Proof;
-use quorate_api::audit::Actor;
-use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
+use quorate_api::audit::{Actor, Sender};
+use quorate_api::buffers::{Account, Charge};
+use quorate_api::limits::{
+    OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX, UNREAD_STALL_MS_MAX,
+};
 use quorate_env::Stream;
 use tokio::sync::Mutex;
 
@@ -42,14 +46,17 @@ pub struct Origin {
     pub certified_names: Vec<String>,
     /// True if it uses TLS.
     pub is_encrypted: bool,
+    /// The connection's account in the node's buffer pool.
+    pub account: Account,
 }
 
 impl Origin {
-    pub(crate) fn of(stream: &dyn Stream) -> Self {
+    pub(crate) fn of(stream: &dyn Stream, account: Account) -> Self {
         Self {
             addr: stream.peer_addr(),
             certified_names: stream.certified_names().to_vec(),
             is_encrypted: stream.is_encrypted(),
+            account,
         }
     }
 }
@@ -63,39 +70,54 @@ pub(crate) struct Peer {
     pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
     /// Its calls under way.
     pub(crate) calls: Cell<usize>,
+    /// The number of those calls that may stay open indefinitely.
+    pub(crate) long_calls: Cell<usize>,
+    /// The sender of the latest command.
+    sender: RefCell<Option<Rc<Sender>>>,
     small: Responses,
     large: Responses,
     /// They are counted apart, so that slow watchers can't get anybody's calls refused.
-    events: Arc<Unread>,
+    events: Arc<Backlog>,
 }
 
 /// A connection's responses of one [`Size`].
+#[derive(Default)]
 struct Responses {
-    unread: Arc<Unread>,
+    backlog: Arc<Backlog>,
     /// Held by the one that is next when there is space.
     turn: Mutex<()>,
 }
 
-/// The gateway's responses are dropped by the HTTP server, which may use any thread.
-struct Unread {
+/// The part of a connection's account that one kind of response uses. The gateway's responses are
+/// dropped by the HTTP server, which may use any thread.
+#[derive(Default)]
+struct Backlog {
     bytes: AtomicUsize,
-    /// Grows whenever the client reads.
-    taken: AtomicUsize,
-    of_all: Arc<AtomicUsize>,
+    /// The part of `bytes` that has been encoded, and only waits for the client.
+    unread: AtomicUsize,
 }
 
 impl Peer {
-    pub(crate) fn new(server: &Server, origin: Origin) -> Self {
-        let responses = || Responses { unread: Unread::new(&server.unread_bytes), turn: ().into() };
+    pub(crate) fn new(origin: Origin) -> Self {
         Self {
             origin,
             has_logged_in: Cell::new(false),
             confirmed: RefCell::default(),
             calls: Cell::new(0),
-            small: responses(),
-            large: responses(),
-            events: Unread::new(&server.unread_event_bytes),
+            long_calls: Cell::new(0),
+            sender: RefCell::default(),
+            small: Responses::default(),
+            large: Responses::default(),
+            events: Arc::default(),
         }
+    }
+
+    /// Returns the client as `user`. The result is the same allocation until the user changes.
+    pub(crate) fn sender(&self, server: &Server, user: Option<Bytes>) -> Rc<Sender> {
+        let mut latest = self.sender.borrow_mut();
+        latest.take_if(|sender| sender.actor.user != user);
+        let create = || Rc::new(Sender { actor: self.actor(user), audit: server.audit.clone() });
+        Rc::clone(latest.get_or_insert_with(create))
     }
 
     /// The client as `user`, for the audit log.
@@ -107,23 +129,32 @@ impl Peer {
         if size == Size::Small { &self.small } else { &self.large }
     }
 
+    /// Returns whether the client has to read some of `backlog` before more is added.
+    fn must_read(&self, backlog: &Backlog) -> bool {
+        backlog.bytes.load(Relaxed) > UNREAD_BYTES_FREE && self.origin.account.must_pause()
+    }
+
     /// True if a response of this size may be queued now.
     pub(crate) fn has_space(&self, server: &Server, bytes: usize) -> bool {
         let size = Size::of(bytes);
-        let is_next = || size == Size::Small || server.large_reads.try_lock().is_ok();
-        self.responses(size).unread.has_space(bytes) && is_next()
+        let is_next = || server.large_reads.try_lock().is_ok() && !server.buffers.is_exhausted();
+        !self.must_read(&self.responses(size).backlog) && (size == Size::Small || is_next())
     }
 
     /// Waits until it may, and keeps that space. Connections take turns with their large responses.
+    ///
+    /// A response does not join the pool's queue, because its own request may hold the overdraft.
     pub(crate) async fn await_space(&self, server: &Server, bytes: usize) -> Held {
         let size = Size::of(bytes);
-        let Responses { unread, turn } = self.responses(size);
+        let Responses { backlog, turn } = self.responses(size);
         let _own_turn = turn.lock().await;
-        let _turn = if size == Size::Large { Some(server.large_reads.lock().await) } else { None };
-        let mut pause = SPACE_PAUSES.0;
-        while !unread.has_space(bytes) {
-            server.env.clock.sleep(pause).await;
-            pause = SPACE_PAUSES.1.min(2 * pause);
+        pause_while(server, || self.must_read(backlog)).await;
+        if size == Size::Large {
+            let _turn = server.large_reads.lock().await;
+            // The wait is limited, because the requests of waiting reads may be filling the pool.
+            let clock = &server.env.clock;
+            let end = clock.now() + Duration::from_millis(UNREAD_STALL_MS_MAX);
+            pause_while(server, || server.buffers.is_exhausted() && clock.now() < end).await;
         }
         self.reserve(size, bytes)
     }
@@ -132,82 +163,77 @@ impl Peer {
     /// long before the others.
     pub(crate) fn has_space_for_events(&self, bytes: usize) -> bool {
         self.events.bytes.load(Relaxed) <= CONNECTION_EVENT_BYTES_MAX
-            && self.events.has_space(bytes)
+            && !self.must_read(&self.events)
+            && (Size::of(bytes) == Size::Small || !self.origin.account.pool().is_exhausted())
     }
 
-    /// Its unread bytes, as far as other clients lack that memory.
-    pub(crate) fn missed_bytes(&self) -> usize {
-        let full = self.all().into_iter().filter(|it| it.of_all.load(Relaxed) > UNREAD_BYTES_MAX);
-        full.map(|it| it.bytes.load(Relaxed)).filter(|bytes| *bytes > UNREAD_BYTES_FREE).sum()
-    }
-
-    fn all(&self) -> [&Unread; 3] {
-        [&self.small.unread, &self.large.unread, &self.events]
-    }
-
-    /// How many bytes the client has read.
-    pub(crate) fn taken_bytes(&self) -> usize {
-        self.all().into_iter().map(|it| it.taken.load(Relaxed)).fold(0, usize::wrapping_add)
+    /// Tells the pool whether the connection's memory depends on the client, which has yet to
+    /// finish requests of `incomplete` bytes. One paused watch does not make a client count as
+    /// stalled while most of its memory is in writes that wait for the node.
+    pub(crate) fn report_waiting(&self, incomplete: usize) {
+        let responses =
+            self.small.backlog.unread.load(Relaxed) + self.large.backlog.unread.load(Relaxed);
+        let total = responses + self.events.unread.load(Relaxed) + incomplete;
+        let account = &self.origin.account;
+        account.set_awaits_client(responses > UNREAD_BYTES_FREE || total > account.bytes() / 2);
     }
 
     /// Counts `bytes` as unread until they are dropped.
     pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> Held {
-        self.responses(size).unread.hold(bytes.len(), bytes)
+        self.charge(&self.responses(size).backlog, bytes.len(), bytes)
     }
 
     /// The same for events.
     pub(crate) fn hold_events(&self, bytes: Bytes) -> Held {
-        self.events.hold(bytes.len(), bytes)
+        self.charge(&self.events, bytes.len(), bytes)
     }
 
     /// Counts a response while it waits to be encoded.
     pub(crate) fn reserve(&self, size: Size, bytes: usize) -> Held {
-        self.responses(size).unread.hold(bytes, Bytes::new())
+        self.charge(&self.responses(size).backlog, bytes, Bytes::new())
     }
 
     /// Counts events while they are being encoded.
     pub(crate) fn reserve_for_events(&self, bytes: usize) -> Held {
-        self.events.hold(bytes, Bytes::new())
+        self.charge(&self.events, bytes, Bytes::new())
+    }
+
+    fn charge(&self, backlog: &Arc<Backlog>, counted: usize, bytes: Bytes) -> Held {
+        let (encoded, charge) = (bytes.len(), self.origin.account.charge(counted));
+        backlog.bytes.fetch_add(counted, Relaxed);
+        backlog.unread.fetch_add(encoded, Relaxed);
+        Held { bytes, encoded, charge, backlog: Arc::clone(backlog) }
     }
 }
 
-impl Unread {
-    fn new(of_all: &Arc<AtomicUsize>) -> Arc<Self> {
-        Arc::new(Self { bytes: 0.into(), taken: 0.into(), of_all: Arc::clone(of_all) })
-    }
-
-    /// When all clients together leave too much unread, only those that keep up get more, and
-    /// nothing large.
-    fn has_space(&self, bytes: usize) -> bool {
-        self.of_all.load(Relaxed) <= UNREAD_BYTES_MAX
-            || self.bytes.load(Relaxed) <= UNREAD_BYTES_FREE && bytes <= OUTPUT_BYTES_PAUSE
-    }
-
-    fn hold(self: &Arc<Self>, counted: usize, bytes: Bytes) -> Held {
-        self.bytes.fetch_add(counted, Relaxed);
-        self.of_all.fetch_add(counted, Relaxed);
-        Held { bytes, counted, unread: Arc::clone(self) }
+async fn pause_while(server: &Server, is_full: impl Fn() -> bool) {
+    let mut pause = SPACE_PAUSES.0;
+    while is_full() {
+        server.env.clock.sleep(pause).await;
+        pause = SPACE_PAUSES.1.min(2 * pause);
     }
 }
 
 /// A response on its way to the client.
 pub(crate) struct Held {
     bytes: Bytes,
-    counted: usize,
-    unread: Arc<Unread>,
+    /// The initial length of `bytes`.
+    encoded: usize,
+    charge: Charge,
+    backlog: Arc<Backlog>,
 }
 
 impl Held {
     /// The bytes that it counts as.
     pub(crate) fn counted(&self) -> usize {
-        self.counted
+        self.charge.bytes()
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.unread.bytes.fetch_sub(self.counted, Relaxed);
-        self.unread.of_all.fetch_sub(self.counted, Relaxed);
+        self.backlog.bytes.fetch_sub(self.counted(), Relaxed);
+        self.backlog.unread.fetch_sub(self.encoded, Relaxed);
     }
 }
 
@@ -227,7 +253,7 @@ impl Buf for Held {
     }
 
     fn advance(&mut self, bytes: usize) {
-        self.unread.taken.fetch_add(bytes, Relaxed);
+        self.charge.account().record_transfer(bytes);
         self.bytes.advance(bytes);
     }
 }

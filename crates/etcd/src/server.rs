@@ -2,14 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::future::{pending, poll_fn};
+use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use quorate_api::acl::{AclVersion, LOGIN_WAIT_MAX, catch_up_for_login};
-use quorate_api::audit::Audit;
+use quorate_api::api::reply_or_withdraw;
+use quorate_api::audit::{Audit, Sender};
+use quorate_api::buffers::Pool;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Answer, Api, Consistency, OwnedCall, Session};
 use quorate_env::worker::Worker;
@@ -46,6 +47,8 @@ pub struct Options {
     pub txn_limits: TxnLimits,
     /// The port that takes HTTP, if the node's address for clients does not.
     pub http_port: Option<u16>,
+    /// The node's memory for requests and responses.
+    pub buffers: Pool,
     /// The audit log.
     pub audit: Audit,
     /// Becomes true when connections must end after their current calls.
@@ -59,6 +62,9 @@ impl fmt::Debug for Options {
     }
 }
 
+/// A session, and the client for which the session last acted.
+type IdleSession = (Box<dyn Session>, Option<Rc<Sender>>);
+
 /// Serves etcd's API for one node, on that node's thread.
 pub struct Server {
     pub(crate) api: Rc<dyn Api>,
@@ -71,12 +77,7 @@ pub struct Server {
     pub(crate) linearizable: Consistency,
     /// Calls under way.
     pub(crate) calls: Cell<usize>,
-    /// Bytes of requests that are held.
-    pub(crate) request_bytes: Cell<usize>,
-    /// Bytes of responses that clients have not read.
-    pub(crate) unread_bytes: Arc<AtomicUsize>,
-    /// The same for events.
-    pub(crate) unread_event_bytes: Arc<AtomicUsize>,
+    pub(crate) buffers: Pool,
     /// Held by the large read that is next when there is space.
     pub(crate) large_reads: Mutex<()>,
     /// Held by the change of users or roles that is under way.
@@ -84,7 +85,7 @@ pub struct Server {
     pub(crate) stats: Stats,
     cut_off: watch::Sender<bool>,
     shutdown: Option<watch::Receiver<bool>>,
-    idle_sessions: RefCell<Vec<Box<dyn Session>>>,
+    idle_sessions: RefCell<Vec<IdleSession>>,
     header: RefCell<Option<(Mono, ResponseHeader)>>,
     worker: Worker,
 }
@@ -110,9 +111,7 @@ impl Server {
                 _ => Consistency::Linearizable,
             },
             calls: Cell::new(0),
-            request_bytes: Cell::new(0),
-            unread_bytes: Arc::default(),
-            unread_event_bytes: Arc::default(),
+            buffers: options.buffers,
             large_reads: Mutex::default(),
             changes_of_users: Mutex::default(),
             stats: Stats::new(),
@@ -148,15 +147,29 @@ impl Server {
 
     /// Executes one command. Each call in flight has a session of its own, because a session
     /// answers in order, and a slow call would hold up the others.
-    pub(crate) async fn execute(&self, rights: AclVersion, call: &OwnedCall) -> Answer {
+    ///
+    /// Writes take turns by the user and connection of their `sender`, which only the node's own
+    /// reads may omit. Dropping the future withdraws a write that still waits for its turn.
+    pub(crate) async fn execute(
+        &self,
+        rights: AclVersion,
+        sender: Option<Rc<Sender>>,
+        call: &OwnedCall,
+    ) -> Answer {
         let idle = self.idle_sessions.borrow_mut().pop();
-        let mut session = idle.unwrap_or_else(|| self.api.open());
+        let (mut session, mut last_sender) = idle.unwrap_or_else(|| (self.api.open(), None));
         session.act_under(rights);
+        if let Some(sender) = sender
+            && !last_sender.as_ref().is_some_and(|last| Rc::ptr_eq(last, &sender))
+        {
+            session.act_as(Sender::clone(&sender));
+            last_sender = Some(sender);
+        }
         session.submit(call.as_call());
-        let answer = poll_fn(|cx| session.poll_answer(cx)).await;
+        let answer = reply_or_withdraw(&mut *session).await;
         let mut idle = self.idle_sessions.borrow_mut();
         if idle.len() < IDLE_SESSIONS_MAX {
-            idle.push(session);
+            idle.push((session, last_sender));
         }
         answer
     }

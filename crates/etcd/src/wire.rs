@@ -23,6 +23,8 @@ const JSON_VALUES_PER_OP: usize = 16;
 pub(crate) trait Wire {
     /// The next request, which may have `bytes_max` bytes; `None` after the last one.
     fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received>;
+    /// Returns whether the next request waits for the node's memory, and not for the client.
+    fn awaits_memory(&self) -> bool;
     /// Resolves when the client has read enough for another response.
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>>;
     /// Queues a response. A stream must call [`Wire::poll_ready`] before each.

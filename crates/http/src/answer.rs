@@ -5,10 +5,11 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_api::Reply;
+use quorate_api::buffers::Charge;
 use serde::Serialize;
 
-use crate::budget::Budget;
-use crate::client::{Client, LARGE_BYTES};
+use crate::charged::{self, WhenFull};
+use crate::client::Client;
 use crate::dashboard;
 use crate::error::Problem;
 
@@ -55,7 +56,7 @@ pub(crate) fn text(body: impl Into<Body>) -> Response {
 /// # Errors
 /// There is no memory left for it.
 pub(crate) fn json(client: &Client, value: &impl Serialize) -> Result<Response, Problem> {
-    json_within(&client.answers, value)
+    json_charged(client.account().charge(0), WhenFull::Refuse, value)
 }
 
 /// The same for what `shape` makes of a reply of any size. Other clients don't wait for that.
@@ -67,18 +68,27 @@ pub(crate) async fn json_of<T: Serialize>(
     reply: Reply,
     shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
 ) -> Result<Response, Problem> {
-    let (weight, answers) = (reply.weight(), client.answers.clone());
-    let waiting =
-        (weight > LARGE_BYTES).then(|| client.unencoded.take_weight(weight)).transpose()?;
-    let encode = move || {
-        let _waiting = waiting;
-        json_within(&answers, &shape(reply)?)
-    };
-    client.work(weight, encode).await
+    json_of_any(client, reply, WhenFull::Refuse, shape).await
 }
 
-/// As [`json`], for a job on the lane.
-pub(crate) fn json_within(answers: &Budget, value: &impl Serialize) -> Result<Response, Problem> {
-    let body = answers.hold_written(|out| Ok(serde_json::to_writer(out, value)?))?;
+/// Like [`json_of`], for a reply that may belong to a write.
+pub(crate) async fn json_of_any<T: Serialize>(
+    client: &Client,
+    reply: Reply,
+    when_full: WhenFull,
+    shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
+) -> Result<Response, Problem> {
+    let (weight, mut charge) = (reply.weight(), client.account().charge(0));
+    charged::resize(&mut charge, weight, when_full)?;
+    client.work(weight, move || json_charged(charge, when_full, &shape(reply)?)).await
+}
+
+/// Like [`json`], for a job on a worker thread.
+pub(crate) fn json_charged(
+    charge: Charge,
+    when_full: WhenFull,
+    value: &impl Serialize,
+) -> Result<Response, Problem> {
+    let body = charged::encode(charge, when_full, |out| Ok(serde_json::to_writer(out, value)?))?;
     Ok(content("application/json", body))
 }

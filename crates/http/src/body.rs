@@ -1,42 +1,96 @@
-//! Reads request bodies, enforcing a size limit per request and a memory limit across all
-//! connections.
+//! Reads request bodies. A body is not read until the node's buffer pool has memory for it, so TCP
+//! slows the client down.
+
+use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use quorate_api::buffers::{Account, Charge};
+use quorate_api::limits::{COMMAND_BYTES_MAX, UNREAD_BYTES_FREE};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::budget::Reserved;
 use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
 
-/// A body that was read, and its share of the memory for all connections.
+/// Held by the one body for the Redis front-end that waits for memory or exceeds the pool.
+pub(crate) type PipeTurn = Arc<Mutex<()>>;
+
+/// A request body, which is charged to its connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldBody {
     /// Its bytes.
     pub(crate) bytes: Bytes,
-    _reserved: Reserved,
+    charge: Charge,
+    pipe_turn: Option<OwnedMutexGuard<()>>,
 }
 
-/// Reads `body`, which may have at most `bytes_max` bytes.
-///
-/// The length that the client announces is used only to refuse a body that is too large. Memory is
-/// taken as bytes arrive.
+impl HeldBody {
+    /// Lets another request overdraw the pool, while this body stays charged. A handler must call
+    /// this before it waits for other clients.
+    pub(crate) fn release_overdraft(&mut self) {
+        if self.charge.is_overdrawn() {
+            self.charge = self.charge.account().charge(self.charge.bytes());
+        }
+    }
+
+    async fn grow(&mut self, bytes: usize, pipe_turn: Option<&PipeTurn>) {
+        if bytes <= self.charge.bytes() {
+            return;
+        }
+        let pool = self.charge.account().pool();
+        match pipe_turn.filter(|_| self.pipe_turn.is_none()) {
+            None => self.charge.grow(bytes).await,
+            // A body that clearly fits must not wait for a slow holder of the turn.
+            Some(_) if bytes <= UNREAD_BYTES_FREE || pool.used() + bytes <= pool.limit() / 2 => {
+                self.charge.set(bytes);
+            }
+            Some(turn) => {
+                let turn = Arc::clone(turn).lock_owned().await;
+                self.charge.grow(bytes).await;
+                self.pipe_turn = self.charge.is_overdrawn().then_some(turn);
+            }
+        }
+    }
+}
+
+/// Waits for memory and reads `body`, which may have at most `bytes_max` bytes.
 ///
 /// # Errors
-/// The body is too large, there is no memory, or the client disconnected.
+/// The body is too large, or the client disconnected.
 pub(crate) async fn read(
     client: &Client,
     body: Body,
     bytes_max: usize,
 ) -> Result<HeldBody, Problem> {
+    read_charged(client.account(), body, bytes_max, None).await
+}
+
+/// Like [`read`], for commands that are piped into the Redis front-end. That front-end may need the
+/// pool's overdraft to receive the commands, so the body holds the [`PipeTurn`] instead.
+pub(crate) async fn read_for_pipe(client: &Client, body: Body) -> Result<HeldBody, Problem> {
+    let turn = Some(&client.pipe_turn);
+    let mut held = read_charged(client.account(), body, COMMAND_BYTES_MAX, turn).await?;
+    held.release_overdraft();
+    Ok(held)
+}
+
+/// Like [`read`], but charges `account`. An announced length is charged all at once, so that partly
+/// received bodies do not wait for each other.
+pub(crate) async fn read_charged(
+    account: &Account,
+    mut body: Body,
+    bytes_max: usize,
+    pipe_turn: Option<&PipeTurn>,
+) -> Result<HeldBody, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > bytes_max {
         return Err(too_large(bytes_max));
     }
-    let mut reserved = client.reserve();
+    let mut held = HeldBody { bytes: Bytes::new(), charge: account.charge(0), pipe_turn: None };
+    held.grow(announced, pipe_turn).await;
     let mut pieces = Pieces::None;
     let mut length = 0_usize;
-    let mut body = body;
     while let Some(frame) = body.frame().await {
         let frame = frame
             .map_err(|_| Problem::bad("The request body is incomplete. Send the request again."))?;
@@ -45,14 +99,10 @@ pub(crate) async fn read(
         if length > bytes_max {
             return Err(too_large(bytes_max));
         }
-        if !reserved.grow(data.len()) {
-            let detail = "Nothing was changed: this node has reached its memory limit for \
-                          unfinished requests. Retry later, at a lower rate.";
-            return Err(Problem::new(ProblemKind::Overloaded, detail));
-        }
+        held.grow(length, pipe_turn).await;
         pieces = pieces.with(data);
     }
-    Ok(HeldBody { bytes: pieces.join(), _reserved: reserved })
+    Ok(HeldBody { bytes: pieces.join(), ..held })
 }
 
 fn too_large(bytes_max: usize) -> Problem {

@@ -13,6 +13,7 @@ use quorate_api::acl::{
     AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, Users, catch_up_for_login,
 };
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
+use quorate_api::buffers::Account;
 use quorate_api::traffic::{Observed, Origin, Tap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Refusal, Request, TxnLimits};
@@ -26,7 +27,8 @@ use quorate_env::{Clock, Env};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 
-use crate::budget::{Budget, Reserved};
+use crate::body::PipeTurn;
+use crate::charged::{self, WhenFull};
 use crate::error::{Problem, ProblemKind};
 use crate::history::sample::Samples;
 use crate::options::{Certificates, Options};
@@ -55,13 +57,8 @@ pub(crate) struct Client {
     pub(crate) clock: Option<Arc<dyn Clock>>,
     pub(crate) env: Option<Env>,
     certificates: Option<Certificates>,
-    bodies: Budget,
-    pub(crate) answers: Budget,
-    /// For large replies that wait for the worker.
-    pub(crate) unencoded: Budget,
+    pub(crate) pipe_turn: PipeTurn,
     worker: Arc<Worker>,
-    /// For the events of watches, so that slow watchers take no memory from other answers.
-    pub(crate) events: Budget,
     pub(crate) audit: Audit,
     pub(crate) tap: Tap,
     pub(crate) txn_limits: TxnLimits,
@@ -153,11 +150,8 @@ impl Client {
             clock: options.clock.clone(),
             env: options.env.clone(),
             certificates: options.certificates.clone(),
-            bodies: Budget::new(options.pending_bytes_max),
-            answers: Budget::new(options.pending_bytes_max),
-            unencoded: Budget::new(options.pending_bytes_max),
+            pipe_turn: PipeTurn::default(),
             worker: Arc::default(),
-            events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
             tap: options.tap.clone(),
             txn_limits: options.txn_limits,
@@ -177,18 +171,12 @@ impl Client {
         caller: Caller,
         is_limited: bool,
     ) -> Through {
+        peer.account.set_user(&caller.name());
         let caller = match caller {
             Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
-        Through(match caller {
-            Caller::Free(AclVersion::IMPLIED)
-                if !shared.audit.is_on() && !shared.tap.is_active() =>
-            {
-                Arc::clone(shared)
-            }
-            caller => Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }),
-        })
+        Through(Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }))
     }
 
     fn actor(&self) -> Actor {
@@ -525,22 +513,16 @@ impl Client {
         }
     }
 
-    /// Memory for a request's body, which grows as the body arrives.
-    pub(crate) fn reserve(&self) -> Reserved {
-        self.bodies.reserve()
+    /// Returns the connection's account in the node's buffer pool.
+    pub(crate) fn account(&self) -> &Account {
+        &self.peer.account
     }
 
-    /// Memory for a part of an answer that is still being made.
-    pub(crate) fn reserve_for_answer(&self) -> Reserved {
-        self.answers.reserve()
-    }
-
-    /// Counts an answer's bytes until they are sent.
-    ///
-    /// Order matters: call this before the write is executed, because the error says that nothing
-    /// was changed.
+    /// Charges the response of a read until it is sent. The error says that nothing was changed.
     pub(crate) fn hold(&self, bytes: Bytes) -> Result<Bytes, Problem> {
-        self.answers.hold(bytes)
+        let mut charge = self.account().charge(0);
+        charged::resize(&mut charge, bytes.len(), WhenFull::Refuse)?;
+        Ok(charged::attach(charge, bytes))
     }
 
     /// Does `work` on so many `bytes`: on a lane if they are many, because other clients must not

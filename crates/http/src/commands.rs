@@ -14,16 +14,16 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::post;
-use quorate_api::{CommandId, Consistency, Reply};
+use quorate_api::{CommandId, Consistency, Reply, Spec};
 
 use self::link::{Broken, Link};
 use self::output::Output;
 use self::request::{Commands, Watch};
-use crate::body::HeldBody;
+use crate::charged::WhenFull;
 use crate::client::{Client, Through};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
-use crate::{answer, idempotency, json, query};
+use crate::{answer, body, idempotency, json, query};
 
 /// Its path.
 pub(crate) const PATH: &str = "/v1/commands";
@@ -48,11 +48,13 @@ async fn run(Through(client): Through, request: Request) -> Result<Response, Pro
         ));
     }
     let peer = head.extensions.remove::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
-    let decode = |held: &HeldBody| {
-        let asked: Commands = json::parse(held, request::EXPECTED)?;
-        asked.check().map(|()| asked)
+    let held = body::read_for_pipe(&client, body).await?;
+    let length = held.bytes.len();
+    let decode = move || {
+        let asked: Commands = json::parse(&held, request::EXPECTED)?;
+        asked.check().map(|()| (asked, held))
     };
-    let (asked, held) = json::read_large(&client, body, decode).await?;
+    let (asked, _held) = client.work(length, decode).await?;
     let is_transaction = asked.transaction || !asked.watch.0.is_empty();
     if is_transaction {
         // Without these, the commands would run outside of the transaction, or never.
@@ -69,17 +71,24 @@ async fn run(Through(client): Through, request: Request) -> Result<Response, Pro
     }
     let (count, commands) = (asked.commands.0.len(), asked.commands.0);
     let send = move || {
+        let policies = Vec::from_iter(commands.iter().map(|command| when_full(&command.0)));
         commands.into_iter().for_each(|command| link.send(&command.0));
-        link
+        (link, policies)
     };
-    let mut link = client.work(held.bytes.len(), send).await;
-    let mut output = Output::new(&client);
+    let (mut link, policies) = client.work(length, send).await;
+    let mut output = Output::new(client.account(), policies);
     if is_transaction {
         execute(&mut link, count, &mut output).await?;
     } else {
         replies(&mut link, count, &mut output).await?;
     }
     Ok(answer::content("application/json", output.finish()))
+}
+
+/// Returns whether the reply of `command` may be dropped when the buffer pool is overdrawn.
+fn when_full(command: &[impl AsRef<[u8]>]) -> WhenFull {
+    let spec = command.first().and_then(|name| quorate_api::command::lookup(name.as_ref()));
+    if spec.is_some_and(Spec::is_write) { WhenFull::Send } else { WhenFull::Refuse }
 }
 
 /// Runs a command that must succeed before any of the caller's is sent.

@@ -1,5 +1,6 @@
 //! Serves the requests of one HTTP connection in order, until either side closes the connection.
 
+mod departure;
 mod progress;
 mod watchdog;
 
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use crate::client::Stats;
 use crate::peer::Peer;
 use crate::server::Server;
+use departure::Departure;
 use progress::{Progress, WatchedBody, WatchedStream};
 pub(crate) use watchdog::TimeLimits;
 
@@ -71,13 +73,15 @@ pub enum Refusal {
     Loading,
 }
 
-async fn serve_as(offer: Service, server: Arc<Server>, peer: Peer, stream: Box<dyn Stream>) {
+async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: Box<dyn Stream>) {
+    peer.account = server.buffers.account();
     let peer = &Arc::new(peer);
     let progress = Arc::new(Progress::of(Arc::clone(peer)));
     let _open = Open::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
-    let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress)));
+    let departure = Departure::new(server.client.clock.clone());
+    let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress), departure));
     let service = service_fn(|request: Request<Incoming>| {
         progress.request_begins();
         let (server, progress) = (Arc::clone(&server), Arc::clone(&progress));
@@ -98,6 +102,14 @@ async fn serve_as(offer: Service, server: Arc<Server>, peer: Peer, stream: Box<d
     let mut connection = pin!(protocol().serve_connection(io, service));
     let (mut closing, mut linger) = (false, None);
     poll_fn(|cx| {
+        if peer.account.poll_evicted(cx).is_ready() {
+            tracing::warn!(
+                peer = peer.addr,
+                bytes = peer.account.bytes(),
+                "closing a stalled HTTP connection, because other clients need its buffer memory"
+            );
+            return Poll::Ready(());
+        }
         if !closing && shut_down.as_mut().poll(cx).is_ready() {
             closing = true;
             connection.as_mut().graceful_shutdown();

@@ -16,7 +16,6 @@ use quorate_api::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::body::{self, HeldBody};
-use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 
@@ -50,7 +49,7 @@ pub struct Mounted {
 /// A body that is still with the client.
 #[derive(Debug)]
 pub struct UnreadBody {
-    client: Arc<Client>,
+    peer: Arc<Peer>,
     body: Body,
 }
 
@@ -59,24 +58,25 @@ pub struct UnreadBody {
 pub enum BodyError {
     /// It has more bytes than it may.
     TooLarge,
-    /// The bodies of all clients have too many.
-    Overloaded,
     /// It ended too early.
     Broken,
 }
 
 impl UnreadBody {
-    /// Reads it. Its bytes count towards the limit for all bodies until they are dropped.
+    /// Waits for memory and reads the body, which stays charged until the result is dropped.
     ///
     /// # Errors
     /// [`BodyError`].
     pub async fn read(self, bytes_max: usize) -> Result<Bytes, BodyError> {
-        let body = body::read(&self.client, self.body, bytes_max).await;
-        body.map(Bytes::from_owner).map_err(|problem| match problem.kind() {
+        let body = body::read_charged(&self.peer.account, self.body, bytes_max, None).await;
+        let mut body = body.map_err(|problem| match problem.kind() {
             ProblemKind::TooLarge => BodyError::TooLarge,
-            ProblemKind::Overloaded => BodyError::Overloaded,
             _ => BodyError::Broken,
-        })
+        })?;
+        if self.peer.is_open_ended() {
+            body.release_overdraft();
+        }
+        Ok(Bytes::from_owner(body))
     }
 }
 
@@ -90,13 +90,12 @@ impl Mount {
     /// Has the other front-end answer a request.
     pub(crate) async fn answer(
         &self,
-        client: &Arc<Client>,
         peer: &Arc<Peer>,
         (head, body): (Parts, Body),
     ) -> Result<Response, Problem> {
         let open_ended = (self.is_open_ended)(head.uri.path()).then(|| peer.open_ended());
         let (respond, answer) = oneshot::channel();
-        let body = UnreadBody { client: Arc::clone(client), body };
+        let body = UnreadBody { peer: Arc::clone(peer), body };
         let request = Mounted { head, peer: Arc::clone(peer), body, respond };
         // Each connection has one request at a time, so their number limits those that wait here.
         let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_api::Consistency;
 use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
-use quorate_api::limits;
+use quorate_api::buffers::Pool;
 use quorate_api::traffic::Tap;
 use quorate_api::versioned::TxnLimits;
 use quorate_env::net::Certificate;
@@ -64,9 +64,8 @@ pub struct Options {
     pub stuck_time_max: Duration,
     /// The same between two requests.
     pub unused_time_max: Duration,
-    /// All connections together may hold this many bytes of request bodies, and as many of unsent
-    /// answers. Beyond it, requests are refused as "overloaded".
-    pub pending_bytes_max: usize,
+    /// The node's memory for requests and responses.
+    pub buffers: Pool,
 }
 
 /// The same as nginx: longer than the pauses of normal clients, but short for an attacker.
@@ -99,7 +98,7 @@ impl Options {
             head_time_max: HEAD_TIME_MAX,
             stuck_time_max: STUCK_TIME_MAX,
             unused_time_max: UNUSED_TIME_MAX,
-            pending_bytes_max: limits::PENDING_BYTES_MAX,
+            buffers: Pool::default(),
         }
     }
 }

@@ -9,6 +9,7 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use hyper::body::Frame;
 use quorate_api::audit::Actor;
+use quorate_api::buffers::Account;
 use quorate_env::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,9 @@ pub struct Peer {
     pub certified_names: Vec<String>,
     /// True if it uses TLS.
     pub is_encrypted: bool,
+    /// The connection's account in the node's buffer pool.
+    #[serde(skip)]
+    pub account: Account,
     /// How many `OpenEnded` exist.
     #[serde(skip)]
     open_ended: AtomicUsize,
@@ -35,6 +39,7 @@ impl Peer {
             addr: stream.peer_addr(),
             local_addr: stream.local_addr(),
             certified_names: stream.certified_names().to_vec(),
+            account: Account::default(),
             open_ended: AtomicUsize::new(0),
             is_encrypted: stream.is_encrypted(),
         }

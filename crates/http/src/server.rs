@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header
 use axum::response::{IntoResponse, Response};
 use quorate_api::acl::{AclVersion, Caller};
 use quorate_api::audit::Record;
+use quorate_api::buffers::Pool;
 use quorate_api::{Error, Figures, Handle};
 use quorate_env::browsers;
 use tokio::sync::mpsc;
@@ -41,6 +42,7 @@ pub struct Server {
     router: Router,
     mount: Option<Mount>,
     pub(crate) client: Arc<Client>,
+    pub(crate) buffers: Pool,
     pub(crate) time: Option<TimeLimits>,
     pub(crate) shutdown: Option<tokio::sync::watch::Receiver<bool>>,
 }
@@ -60,7 +62,15 @@ impl Server {
         let (head, stuck) = (options.head_time_max, options.stuck_time_max);
         let unused = options.unused_time_max;
         let time = options.clock.map(|clock| TimeLimits { clock, head, stuck, unused });
-        Self { guard, router, mount: options.mount, client, time, shutdown: options.shutdown }
+        Self {
+            guard,
+            router,
+            mount: options.mount,
+            client,
+            buffers: options.buffers,
+            time,
+            shutdown: options.shutdown,
+        }
     }
 
     /// Adds its figures. `/metrics` shows them if the node has them in its list.
@@ -132,9 +142,7 @@ impl Server {
         let (mut head, _) = request.into_parts();
         let answer = match (head.uri.path(), &self.mount) {
             ("/health", _) if is_loading => Err(Error::loading().into()),
-            ("/health", Some(mount)) => {
-                mount.answer(&self.client, peer, (head, Body::empty())).await
-            }
+            ("/health", Some(mount)) => mount.answer(peer, (head, Body::empty())).await,
             (path, _) if path == "/metrics" || health::is_asked(path) => {
                 let anybody = Caller::Free(AclVersion::TRUSTED);
                 head.extensions.insert(Client::opened_for(&self.client, peer, anybody, false));
@@ -172,7 +180,7 @@ impl Server {
 
     async fn mounted(&self, mount: &Mount, peer: &Arc<Peer>, request: (Parts, Body)) -> Response {
         let answer = match self.guard.check_mounted(&request.0) {
-            Ok(()) => mount.answer(&self.client, peer, request).await,
+            Ok(()) => mount.answer(peer, request).await,
             Err(problem) => {
                 Err(problem.with_header(header::CONNECTION, HeaderValue::from_static("close")))
             }

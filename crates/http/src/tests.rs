@@ -2,6 +2,7 @@
 //! in-memory pipe, and use a fake node and a simple executor instead of a runtime.
 
 mod backup;
+mod buffers;
 mod cluster;
 mod commands;
 mod dashboard;

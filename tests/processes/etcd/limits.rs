@@ -1,14 +1,15 @@
 //! Tests that etcd requests that exceed a limit are rejected with a clear error, and that their
-//! connection remains usable.
+//! connection remains usable. Requests that exceed only the buffer pool must wait instead.
 
 use bytes::Bytes;
 use quorate_api::limits::{
-    ETCD_CONNECTION_CALLS_MAX, TXN_DEPTH_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX,
+    COMMAND_BYTES_MAX, ETCD_CONNECTION_CALLS_MAX, TXN_DEPTH_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX,
 };
 use quorate_etcd::messages::{
     Done, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
-use quorate_etcd::{Client, Code, Method, Status};
+use quorate_etcd::{Client, Code, Method, Receiver, Sender, Status};
+use tokio::task::JoinSet;
 
 use super::{Watch, assert_refused, connect, get, put, put_op, run, watcher};
 use crate::cluster::{Cluster, JoinMode};
@@ -109,14 +110,15 @@ fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
             open.push(Watch::open(&flooder).await);
         }
         for _ in 0..100 {
-            assert_refused(put(&flooder, "k", "v").await, &Status::TOO_MANY_REQUESTS);
+            assert_refused(Watch::open(&flooder).await.next().await, &Status::TOO_MANY_REQUESTS);
+            put(&flooder, "k", "v").await.unwrap();
         }
         let mut watch = Watch::of(&other, watcher("k")).await;
         let revision = put(&other, "k/1", "v").await.unwrap();
         assert_eq!(watch.revisions_until(revision).await, [revision]);
         // Cancelled calls give their places back.
         drop(open);
-        while let Err(status) = put(&flooder, "k", "v").await {
+        while let Err(status) = send(&flooder, Method::LeaseKeepAlive, framed(b"")).await {
             assert!(status.is(&Status::TOO_MANY_REQUESTS), "{status}");
         }
     });
@@ -183,5 +185,78 @@ fn a_connection_outlasts_a_pause_in_which_all_its_calls_are_cancelled() {
         cluster.resume(0);
         let revision = put(&client, "k/1", "v").await.unwrap();
         assert_eq!(watch.revisions_until(revision).await, [revision]);
+    });
+}
+
+/// Starts `count` concurrent puts of `length` bytes.
+fn start_puts(client: &Client, count: usize, length: usize) -> JoinSet<Result<i64, Status>> {
+    let start = |_| {
+        let client = client.clone();
+        async move { put(&client, "bulk", vec![7; length]).await }
+    };
+    (0..count).map(start).collect()
+}
+
+/// Starts a node with the smallest buffer pool.
+fn small_node() -> Cluster {
+    Cluster::with_flags(1, &["--max-memory", "480mb"])
+}
+
+/// Takes the unreserved part of the smallest buffer pool and its overdraft, by announcing messages.
+async fn occupy_pool(client: &Client) -> Vec<(Sender, Receiver)> {
+    let mut calls = Vec::new();
+    for length in [COMMAND_BYTES_MAX, COMMAND_BYTES_MAX / 2, COMMAND_BYTES_MAX] {
+        let (mut sender, receiver) = client.open(Method::Put).await.unwrap();
+        let length = u32::try_from(length).unwrap().to_be_bytes();
+        sender.send_bytes([&[0][..], &length].concat().into()).unwrap();
+        calls.push((sender, receiver));
+        get(client, "k").await.unwrap();
+    }
+    calls
+}
+
+#[test]
+fn more_concurrent_puts_than_a_connection_has_streams_all_succeed() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        // The client learns the limit on streams from the node's first frames.
+        get(&client, "k").await.unwrap();
+        for result in start_puts(&client, 2 * ETCD_CONNECTION_CALLS_MAX, 1).join_all().await {
+            result.unwrap();
+        }
+    });
+}
+
+#[test]
+fn puts_that_wait_for_memory_block_neither_small_calls_nor_each_other() {
+    let cluster = small_node();
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        let mut occupants = occupy_pool(&client).await;
+        // Together, these puts exceed the connection's window several times.
+        let mut puts = start_puts(&client, 100, 300_000);
+        for _ in 0..50 {
+            occupants[0].0.send_bytes(vec![0; 32 * 1024].into()).unwrap();
+            put(&client, "k", "v").await.unwrap();
+        }
+        assert!(puts.try_join_next().is_none(), "a put has not waited for memory");
+        // Cancelling the last occupant frees only the overdraft, so the puts pass one at a time.
+        occupants.pop();
+        while let Some(result) = puts.join_next().await {
+            result.unwrap().unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_client_that_never_finishes_its_requests_is_evicted_when_another_needs_the_memory() {
+    let cluster = small_node();
+    run(async {
+        let (stalled, other) = (connect(cluster.addr(0)).await, connect(cluster.addr(0)).await);
+        let _occupants = occupy_pool(&stalled).await;
+        put(&other, "large", vec![7; VALUE_BYTES_MAX]).await.unwrap();
+        assert_eq!(get(&stalled, "k").await.unwrap_err().code, Code::Unavailable);
+        cluster.wait_for_log(0, "closing a stalled gRPC connection");
     });
 }

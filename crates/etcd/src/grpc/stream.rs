@@ -1,7 +1,7 @@
 //! Runs one gRPC call on its HTTP/2 stream: handles the headers and messages, and sends the final
 //! status in the trailers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,11 +12,11 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
-use quorate_api::limits::PENDING_BYTES_MAX;
 
 use super::CONTENT_TYPE;
+use super::requests::Requests;
+use super::windows::Windows;
 use crate::call::{Call, Metadata};
-use crate::frame::Deframer;
 use crate::method::Method;
 use crate::peer::{Held, Peer, Size};
 use crate::server::Server;
@@ -31,6 +31,7 @@ const METADATA: [&str; 2] = ["token", "hasleader"];
 pub(super) async fn serve(
     server: &Rc<Server>,
     peer: &Rc<Peer>,
+    windows: &Windows,
     request: Request<RecvStream>,
     mut respond: SendResponse<Held>,
 ) {
@@ -45,8 +46,7 @@ pub(super) async fn serve(
     };
     let stream = Stream {
         server,
-        requests: RefCell::new((body, Deframer::default())),
-        request_bytes: Cell::new(0),
+        requests: RefCell::new(Requests::new(&call, windows, body)),
         responses: RefCell::new(Responses::Unbegun(respond)),
     };
     let mut deadline = timeout.map(|timeout| server.env.clock.sleep(timeout));
@@ -138,9 +138,7 @@ fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
 
 struct Stream<'a> {
     server: &'a Server,
-    requests: RefCell<(RecvStream, Deframer)>,
-    /// Its share of the server's `request_bytes`.
-    request_bytes: Cell<usize>,
+    requests: RefCell<Requests<'a>>,
     responses: RefCell<Responses>,
 }
 
@@ -168,46 +166,19 @@ impl Stream<'_> {
             }
         }
     }
-
-    /// Notes that it holds this many bytes of requests. Returns those of all streams.
-    fn holds(&self, bytes: usize) -> usize {
-        let before = self.request_bytes.replace(bytes);
-        self.server.request_bytes.update(|all| all - before + bytes);
-        self.server.request_bytes.get()
-    }
-}
-
-impl Drop for Stream<'_> {
-    fn drop(&mut self) {
-        self.holds(0);
-    }
 }
 
 impl Wire for Stream<'_> {
     fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
-        let (body, deframer) = &mut *self.requests.borrow_mut();
-        loop {
-            if let Some(request) = deframer.next(bytes_max)? {
-                self.server.stats.received_bytes.update(|all| all + request.len());
-                self.holds(request.len() + deframer.held_bytes());
-                return Poll::Ready(Ok(Some(request)));
-            }
-            let begun = deframer.held_bytes();
-            if self.holds(begun) > PENDING_BYTES_MAX && begun > 0 {
-                let why = "this node has reached its memory limit for unfinished requests";
-                return Poll::Ready(Err(Status::NODE_IS_BUSY.because(why)));
-            }
-            match ready!(body.poll_data(cx)).transpose().map_err(cancelled)? {
-                Some(piece) => {
-                    body.flow_control().release_capacity(piece.len()).map_err(cancelled)?;
-                    deframer.push(piece);
-                }
-                None if begun == 0 => return Poll::Ready(Ok(None)),
-                None => {
-                    return Poll::Ready(Err(Status::invalid("the request message is truncated")));
-                }
-            }
+        let request = ready!(self.requests.borrow_mut().poll_next(cx, bytes_max))?;
+        if let Some(request) = &request {
+            self.server.stats.received_bytes.update(|all| all + request.len());
         }
+        Poll::Ready(Ok(request))
+    }
+
+    fn awaits_memory(&self) -> bool {
+        self.requests.borrow().awaits_memory()
     }
 
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
@@ -236,7 +207,7 @@ impl Wire for Stream<'_> {
     }
 }
 
-fn cancelled(error: h2::Error) -> Status {
+pub(super) fn cancelled(error: h2::Error) -> Status {
     Status::CANCELLED.because(error)
 }
 

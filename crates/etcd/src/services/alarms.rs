@@ -101,7 +101,8 @@ async fn set(call: &Call, member: u64, is_raised: bool) -> Result<(), Status> {
     let (action, word) = if is_raised { ("alarm|raise", b"1") } else { ("alarm|disarm", b"0") };
     let member = member.to_string();
     let command = internal(CommandId::AlarmSet, &[member.as_bytes(), word]);
-    let attempt = async || Ok(call.server.execute(call.check_admin()?, &command).await);
+    let attempt =
+        async || Ok(call.server.execute(call.check_admin()?, Some(call.sender()), &command).await);
     let setting = async {
         match call.through_elections(attempt).await?? {
             Reply::Error(error) => Err(Refusal::from(error).into()),

@@ -130,7 +130,7 @@ async fn apply(call: &Call, plan: impl Fn(&Users) -> Plan) -> Result<(), Status>
     let attempt = async || {
         let rights = call.check_admin()?;
         Ok(match plan(&server.api.roster().users())? {
-            Some(command) => server.execute(rights, &command).await,
+            Some(command) => server.execute(rights, Some(call.sender()), &command).await,
             None => Ok(Reply::Ok),
         })
     };

@@ -41,7 +41,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 
 async fn send(call: &Call, wire: &dyn Wire, blob: Bytes, is_last: bool) -> Result<(), Status> {
     // A client that reads nothing would keep the old state in memory.
-    call.in_time(poll_fn(|cx| wire.poll_ready(cx))).await?;
+    call.in_time(wire, poll_fn(|cx| wire.poll_ready(cx))).await?;
     // The size is not known before the end. Some clients stop reading at 0.
     let remaining_bytes = if is_last { 0 } else { Sha256::output_size() as u64 };
     let version = ETCD_CLUSTER_VERSION.to_owned();
@@ -92,7 +92,7 @@ async fn check_only_versioned(call: &Call, consistency: Consistency) -> Result<(
     let has_keys = !status.databases.is_empty() || status.has_garbage || !status.shards.is_empty();
     let has_more = has_others || has_keys;
     let counts = OwnedCall { consistency, ..internal(CommandId::FunctionStats, &[b"SCRIPTS"]) };
-    match server.execute(AclVersion::TRUSTED, &counts).await? {
+    match server.execute(AclVersion::TRUSTED, None, &counts).await? {
         Reply::Map(counts) if !has_more && counts.iter().all(|it| it.1 == Reply::Int(0)) => Ok(()),
         // etcdctl shows only the text.
         _ => Err(Status::new(

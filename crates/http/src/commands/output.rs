@@ -1,8 +1,7 @@
-//! Builds the response of `/v1/commands` in chunks that count toward the memory budget for
-//! responses.
+//! Builds the response of `/v1/commands` in chunks that are charged to the node's buffer pool.
 //!
-//! A reply that exceeds the budget is replaced by an error. The request as a whole is not rejected,
-//! because its commands have already been executed.
+//! A reply is replaced by an error if the response would become too large, or if the pool rejects
+//! the reply of a read. The request as a whole succeeds, because its commands have been executed.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -12,9 +11,10 @@ use std::task::{Context, Poll};
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use quorate_api::buffers::{Account, Charge};
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 
-use crate::budget::Reserved;
-use crate::client::Client;
+use crate::charged::{self, WhenFull};
 
 /// The size of a piece. Less than that is never refused.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -23,7 +23,12 @@ const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has insuffic
                          the reply; request less data at a time";
 
 pub(super) struct Output<'a> {
-    client: &'a Client,
+    account: &'a Account,
+    /// The policy for the current reply, and the policies for the remaining replies.
+    when_full: WhenFull,
+    policies: std::vec::IntoIter<WhenFull>,
+    /// The total size of `pieces`.
+    bytes: usize,
     pieces: VecDeque<Bytes>,
     /// The piece that is being written.
     last: Vec<u8>,
@@ -34,12 +39,22 @@ pub(super) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
+    pub(super) fn new(account: &'a Account, policies: Vec<WhenFull>) -> Self {
         let last = br#"{"replies":["#.to_vec();
-        Self { client, pieces: VecDeque::new(), last, reply_at: None, is_refused: false }
+        Self {
+            account,
+            when_full: WhenFull::Send,
+            policies: policies.into_iter(),
+            bytes: 0,
+            pieces: VecDeque::new(),
+            last,
+            reply_at: None,
+            is_refused: false,
+        }
     }
 
     pub(super) fn begin_reply(&mut self) {
+        self.when_full = self.policies.next().unwrap_or(WhenFull::Send);
         if self.reply_at.is_some() {
             self.last.push(b',');
         }
@@ -61,6 +76,7 @@ impl<'a> Output<'a> {
 
     fn take_back(&mut self) {
         let (piece, at) = self.reply_at.unwrap_or_default();
+        self.bytes -= self.pieces.range(piece..).map(Bytes::len).sum::<usize>();
         if let Some(first) = self.pieces.drain(piece..).next() {
             self.last = first.to_vec();
         }
@@ -68,10 +84,23 @@ impl<'a> Output<'a> {
     }
 
     /// Memory for `bytes` that will be a part of the current reply. Without it, that is refused.
-    pub(super) fn reserve(&mut self, bytes: usize) -> Option<Reserved> {
-        let mut reserved = self.client.reserve_for_answer();
-        self.is_refused |= bytes > PIECE_BYTES && !reserved.grow(bytes);
-        (!self.is_refused).then_some(reserved)
+    pub(super) fn reserve(&mut self, bytes: usize) -> Option<Charge> {
+        let is_large = bytes > PIECE_BYTES;
+        self.is_refused |= is_large && !self.fits(bytes);
+        (!self.is_refused).then(|| self.account.charge(if is_large { bytes } else { 0 }))
+    }
+
+    fn fits(&self, more: usize) -> bool {
+        self.bytes + more <= OUTPUT_BYTES_MAX
+            && (self.when_full == WhenFull::Send
+                || self.account.pool().check_reply(self.bytes, more).is_ok())
+    }
+
+    fn end_piece(&mut self) {
+        let piece = Bytes::copy_from_slice(&self.last);
+        self.bytes += piece.len();
+        self.pieces.push_back(charged::attach(self.account.charge(piece.len()), piece));
+        self.last.clear();
     }
 
     /// Writes JSON.
@@ -83,15 +112,11 @@ impl<'a> Output<'a> {
         if self.last.len() < PIECE_BYTES {
             return;
         }
-        match self.client.hold(Bytes::copy_from_slice(&self.last)) {
-            Ok(piece) => {
-                self.pieces.push_back(piece);
-                self.last.clear();
-            }
-            Err(_) => {
-                self.take_back();
-                self.is_refused = true;
-            }
+        if self.fits(self.last.len()) {
+            self.end_piece();
+        } else {
+            self.take_back();
+            self.is_refused = true;
         }
     }
 
@@ -110,8 +135,7 @@ impl<'a> Output<'a> {
 
     pub(super) fn finish(mut self) -> Body {
         self.last.extend_from_slice(b"]}");
-        let last = Bytes::from(self.last);
-        self.pieces.push_back(self.client.hold(last.clone()).unwrap_or(last));
+        self.end_piece();
         Body::new(Pieces(self.pieces))
     }
 }

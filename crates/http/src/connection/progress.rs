@@ -13,6 +13,7 @@ use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::departure::Departure;
 use crate::peer::Peer;
 
 /// Figures about a connection. They are shared with handlers, which are `Send`. Nothing relies on
@@ -56,12 +57,13 @@ impl Progress {
         let answering = is_open_ended || self.answering.load(Ordering::Relaxed);
         let in_head = !is_open_ended && self.in_head.load(Ordering::Relaxed);
         // An open-ended answer may be silent for ever, but its client must read what comes.
-        let waits_for_client = if is_open_ended { &self.unread } else { &self.wants_body };
+        let waits_for_client = self.wants_body.load(Ordering::Relaxed)
+            || is_open_ended && self.unread.load(Ordering::Relaxed);
         Sight {
             moved: self.moved.load(Ordering::Relaxed),
             requests: self.requests.load(Ordering::Relaxed),
             in_head,
-            owes_answer: answering && !waits_for_client.load(Ordering::Relaxed),
+            owes_answer: answering && !waits_for_client,
             between_requests: !answering && !in_head && !self.unread.load(Ordering::Relaxed),
         }
     }
@@ -69,7 +71,7 @@ impl Progress {
     pub(super) fn request_begins(&self) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.in_head.store(false, Ordering::Relaxed);
-        self.wants_body.store(false, Ordering::Relaxed);
+        self.set_waiting(&self.wants_body, false);
         self.answering.store(true, Ordering::Relaxed);
     }
 
@@ -88,7 +90,16 @@ impl Progress {
         self.refused_body.load(Ordering::Relaxed) || self.in_head.load(Ordering::Relaxed)
     }
 
+    /// Sets `wants_body` or `unread`, and tells the buffer pool whether the client has to act.
+    fn set_waiting(&self, flag: &AtomicBool, is_waiting: bool) {
+        flag.store(is_waiting, Ordering::Relaxed);
+        let awaits_client =
+            self.wants_body.load(Ordering::Relaxed) || self.unread.load(Ordering::Relaxed);
+        self.peer.account.set_awaits_client(awaits_client);
+    }
+
     fn moves(&self, bytes: usize) {
+        self.peer.account.record_transfer(bytes);
         self.moved.fetch_add(u64::try_from(bytes).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -109,11 +120,16 @@ pub(super) struct WatchedStream {
     discarded: usize,
     /// A byte that was read to see whether the client is still there.
     ahead: Option<u8>,
+    departure: Departure,
 }
 
 impl WatchedStream {
-    pub(super) fn new(stream: Box<dyn Stream>, progress: Arc<Progress>) -> Self {
-        Self { stream, progress, shut: false, discarded: 0, ahead: None }
+    pub(super) fn new(
+        stream: Box<dyn Stream>,
+        progress: Arc<Progress>,
+        departure: Departure,
+    ) -> Self {
+        Self { stream, progress, shut: false, discarded: 0, ahead: None, departure }
     }
 
     /// Fails if the client has hung up. hyper does not read while it answers, because we allow a
@@ -147,7 +163,7 @@ impl WatchedStream {
     }
 
     fn count(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        self.progress.unread.store(written.is_pending(), Ordering::Relaxed);
+        self.progress.set_waiting(&self.progress.unread, written.is_pending());
         if let Poll::Ready(Ok(bytes)) = written {
             self.progress.moves(bytes);
         }
@@ -185,6 +201,9 @@ impl AsyncWrite for WatchedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if let Some(sent) = self.departure.take_sent() {
+            return self.count(Poll::Ready(Ok(sent)));
+        }
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.count(written)
     }
@@ -194,6 +213,9 @@ impl AsyncWrite for WatchedStream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let Some(sent) = self.departure.take_sent() {
+            return self.count(Poll::Ready(Ok(sent)));
+        }
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         self.count(written)
     }
@@ -203,9 +225,12 @@ impl AsyncWrite for WatchedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // hyper flushes each time it is polled.
+        // hyper flushes each time it is polled, once it has written all that it has buffered.
         if self.progress.peer.is_open_ended() {
             self.check_client(cx)?;
+        } else if self.progress.look().owes_answer && self.check_client(cx).is_err() {
+            let Self { departure, stream, .. } = &mut *self;
+            let _pending = departure.poll(cx, stream)?;
         }
         Pin::new(&mut self.stream).poll_flush(cx)
     }
@@ -250,7 +275,7 @@ impl Body for WatchedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
-        self.progress.wants_body.store(frame.is_pending(), Ordering::Relaxed);
+        self.progress.set_waiting(&self.progress.wants_body, frame.is_pending());
         self.ended |= matches!(frame, Poll::Ready(None));
         frame
     }

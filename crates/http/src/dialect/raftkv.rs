@@ -12,6 +12,7 @@ use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 
 use crate::body::HeldBody;
+use crate::charged::WhenFull;
 use crate::client::{Client, Through, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
@@ -38,11 +39,11 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     query::none(&head.uri)?;
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
     let idempotency = idempotency::of(&head.headers)?;
-    let answers = client.answers.clone();
+    let charge = client.account().charge(0);
     let decode = move |held: &HeldBody| {
         let pair: Value = json::parse(held, VALUE)?;
         json::check_value(&pair.value)?;
-        let answer = answer::json_within(&answers, &pair)?;
+        let answer = answer::json_charged(charge, WhenFull::Send, &pair)?;
         Ok((command([b"SET", key.as_slice(), pair.value.as_bytes()])?, answer))
     };
     let ((call, answer), _held) = json::read_large(&client, body, decode).await?;

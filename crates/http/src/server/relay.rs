@@ -20,6 +20,7 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use axum::routing::{get, post};
 use bytes::Bytes;
+use quorate_api::buffers::Charge;
 use quorate_api::{duration, size};
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -27,7 +28,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tower::ServiceExt as _;
 
 use super::Server;
-use crate::budget::Reserved;
+use crate::charged;
 use crate::client::{Client, Through};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
@@ -159,7 +160,7 @@ pub(crate) async fn pass_on(
     dials.try_send((name.to_owned(), asker)).map_err(|_| busy())?;
     let dialled = dialled.await.unwrap_or_else(|_| Err("this node has been shut down".to_owned()));
     let stream = dialled.map_err(|why| unreached(&why))?;
-    let answer = within(env, exchange(stream, request, client.reserve_for_answer())).await;
+    let answer = within(env, exchange(stream, request, client.account().charge(0))).await;
     let response = answer.and_then(|answer| decoded(&answer)).map_err(|why| {
         let detail = format!(
             "No complete response was received from {name}: {why}. A change may have taken effect."
@@ -200,36 +201,25 @@ async fn within(env: &Env, work: impl Future<Output = io::Result<Bytes>>) -> Res
     .await
 }
 
-/// An answer, which counts in the memory for answers until it is sent.
-struct Held(Vec<u8>, Reserved);
-
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
 async fn exchange(
     mut stream: Box<dyn Stream>,
     request: &[u8],
-    reserved: Reserved,
+    mut charge: Charge,
 ) -> io::Result<Bytes> {
     stream.write_all(request).await?;
     stream.flush().await?;
-    let mut held = Held(Vec::new(), reserved);
+    let mut response = Vec::new();
     loop {
-        held.0.reserve(READ_BYTES);
-        let count = stream.read_buf(&mut held.0).await?;
+        response.reserve(READ_BYTES);
+        let count = stream.read_buf(&mut response).await?;
         if count == 0 {
-            return Ok(Bytes::from_owner(held));
+            return Ok(charged::attach(charge, response.into()));
         }
-        if held.0.len() > ANSWER_BYTES_MAX {
+        if response.len() > ANSWER_BYTES_MAX {
             let limit = size::rounded(ANSWER_BYTES_MAX as u64);
             return Err(io::Error::other(format!("the response exceeds {limit}")));
         }
-        if !held.1.grow(count) {
-            return Err(io::Error::other("this node has insufficient memory for the response"));
-        }
+        charge.set(response.len());
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests `/v1/commands` against a fake Redis front-end with scripted replies. `tests/processes`
 //! covers the real Redis front-end.
 
+use quorate_api::buffers::Pool;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -15,14 +16,19 @@ const LIMIT_BYTES: usize = 300_000;
 /// The answer to `body`, if its connection gets `replies` and is closed.
 fn answer(body: &Value, replies: &str) -> Answer {
     let (pipes, mut opened) = mpsc::channel(1);
-    let options =
-        Options { pipes: Some(pipes), pending_bytes_max: LIMIT_BYTES, ..Options::new("") };
+    let buffers = Pool::with_limit(1000);
+    let _others = buffers.account().charge(buffers.ceiling() - LIMIT_BYTES);
+    let options = Options { pipes: Some(pipes), buffers: buffers.clone(), ..Options::new("") };
     let (body, mut bytes) = (body.to_string(), Vec::new());
     let head = "POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nConnection: close";
     let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     World::with(Node::new(), options).talk(async |mut stream| {
         stream.write_all(request.as_bytes()).await.unwrap();
-        opened.recv().await.unwrap().write_all(replies.as_bytes()).await.unwrap();
+        let mut pipe = opened.recv().await.unwrap();
+        // The Redis front-end waits for memory, too.
+        buffers.account().charge(0).grow(body.len()).await;
+        pipe.write_all(replies.as_bytes()).await.unwrap();
+        drop(pipe);
         stream.read_to_end(&mut bytes).await.unwrap();
     });
     Answer::all(&bytes, false).pop().unwrap()
@@ -63,4 +69,12 @@ fn a_connection_that_ends_leaves_the_unanswered_commands_unknown() {
     // Nothing is sent before MULTI has succeeded.
     answer(&multi, "").problem(503, "not-applied");
     answer(&multi, "-NOPERM no\r\n").problem(403, "forbidden");
+}
+
+#[test]
+fn a_large_write_and_its_large_reply_pass_through_a_full_pool() {
+    let value = "v".repeat(2 * LIMIT_BYTES);
+    let reply = format!("${}\r\n{value}\r\n", value.len());
+    let found = answer(&json!({"commands": [["GETSET", "k", value]]}), &reply).json();
+    assert!(found["replies"][0] == value);
 }

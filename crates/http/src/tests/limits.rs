@@ -1,4 +1,4 @@
-//! Tests the size limits for bodies, headers and keys, the shared memory budgets, and the timeouts.
+//! Tests the size limits for bodies, headers and keys, and the timeouts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -69,42 +69,6 @@ fn more_pairs_than_one_command_takes_are_bad() {
     let body = format!("{{{}}}", pairs.collect::<Vec<_>>().join(","));
     let problem = world.post("POST /key", &body).problem(400, "bad-request");
     assert!(problem["detail"].as_str().unwrap().contains("more than 524287 pairs"), "{problem}");
-}
-
-#[test]
-fn bodies_of_all_connections_share_one_allowance() {
-    let options = Options { pending_bytes_max: 10, ..Options::new("") };
-    let mut world = World::with(Node::new(), options);
-    let answer = world.send("PUT /v1/kv/k", &[], b"01234567890");
-    answer.problem(503, "overloaded");
-    assert_eq!(answer.header("retry-after"), Some("1"));
-    assert_eq!(world.send("PUT /v1/kv/k", &[], b"0123456789").status, 204);
-    assert_eq!(world.get("GET /v1/kv/k").text(), "0123456789");
-}
-
-#[test]
-fn answers_that_nobody_reads_are_bounded() {
-    let options = Options { pending_bytes_max: 10, ..Options::new("") };
-    let node = Node::new().with(b"k", b"01234567890").with(b"j", b"0");
-    let mut world = World::with(node, options);
-    world.get("GET /v1/kv/k").problem(503, "overloaded");
-    // If there is no memory for the answer, the request is refused before the write, not after it.
-    let answer = world.post("POST /keys/k", r#"{"value":"x"}"#);
-    answer.problem(503, "overloaded");
-    assert_eq!(world.node.calls, ["KV.GET k"]);
-    assert_eq!(world.get("GET /v1/kv/j").status, 200);
-}
-
-#[test]
-fn json_is_limited_by_its_own_size_and_not_by_that_of_its_values() {
-    let options = Options { pending_bytes_max: 1 << 20, ..Options::new("") };
-    let node = Node::new().with(b"fits", &vec![0; 170_000]).with(b"k", &vec![0; 180_000]);
-    let mut world = World::with(node, options);
-    assert!(world.get("GET /key/fits").json()["fits"] == "\0".repeat(170_000));
-    for line in ["GET /key/k", "GET /keys/k/", "GET /store/key/k"] {
-        world.get(line).problem(413, "too-large");
-    }
-    assert_eq!(world.get("GET /v1/kv/k").status, 200);
 }
 
 /// A clock that only the test moves, in seconds.
@@ -248,7 +212,7 @@ fn the_reference_states_the_limits_in_force() {
         format!("| a value | {} |", mebibytes(limits::VALUE_BYTES_MAX)),
         format!("| a JSON body | {} |", mebibytes(limits::COMMAND_BYTES_MAX)),
         format!("| the request line and headers | {} KiB", limits::HTTP_HEADER_BYTES_MAX / 1024),
-        format!("all connections | {} |", mebibytes(limits::PENDING_BYTES_MAX)),
+        format!("all connections | {} ", mebibytes(limits::UNREAD_BYTES_MAX)),
     ] {
         assert!(crate::index::REFERENCE.contains(&row), "{row}");
     }

@@ -41,7 +41,7 @@ pub(super) struct Node {
     pub(super) backup: Vec<Result<Bytes, Error>>,
     /// Called when the node has to catch up.
     pub(super) catch_up: Box<dyn Fn()>,
-    held: Vec<Request>,
+    pub(super) held: Vec<Request>,
 }
 
 impl Node {

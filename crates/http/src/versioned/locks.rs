@@ -89,7 +89,8 @@ pub(super) async fn acquire(
     };
     // Otherwise a missing right would show only when the lock is taken.
     client.may_execute(&Changes { range: lock::contenders(&name), ..Changes::default() })?;
-    let held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
+    let mut held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
+    held.release_overdraft();
     let (env, _open_ended) = open_ended(&client, &head)?;
     let claim = Claim { name, lease, value: held.bytes.clone(), wait };
     let detail = match lock::acquire(&Contender { client, env }, claim).await? {

@@ -14,6 +14,7 @@ use super::shapes::{self, Key, Number};
 use super::{write, written};
 use crate::binary::Binary;
 use crate::body::HeldBody;
+use crate::charged::WhenFull;
 use crate::client::Through;
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, query};
@@ -208,19 +209,13 @@ pub(super) async fn run(Through(client): Through, request: Request) -> Result<Re
     let reply = client.versioned_reply(call, Consistency::Linearizable, idempotency).await?;
     let shape =
         move |reply| Outcome::of(&txn, Txn::parse(reply)?).ok_or_else(Problem::unexpected_reply);
-    answer::json_of(&client, reply, shape).await.map_err(|problem| {
-        let detail = match problem.kind() {
-            ProblemKind::Overloaded if !is_read_only => {
-                "The transaction has run, but its results can't be sent, because this node has \
-                 reached its memory limit for unread responses. Read the keys, or retry with the \
-                 same Idempotency-Key."
-            }
-            ProblemKind::TooLarge if !is_read_only => {
-                "The transaction has run, but its results are too large for one response. Read \
-                 the keys, a few at a time."
-            }
-            _ => return problem,
-        };
+    let when_full = if is_read_only { WhenFull::Refuse } else { WhenFull::Send };
+    answer::json_of_any(&client, reply, when_full, shape).await.map_err(|problem| {
+        if is_read_only || problem.kind() != ProblemKind::TooLarge {
+            return problem;
+        }
+        let detail = "The transaction has run, but its results are too large for one response. \
+                      Read the keys, a few at a time.";
         Problem::new(ProblemKind::Unknown, detail)
     })
 }

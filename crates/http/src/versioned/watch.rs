@@ -27,6 +27,7 @@ use super::open_ended;
 use super::shapes::{self, Key, Number};
 use crate::answer;
 use crate::binary::Binary;
+use crate::charged::{self, WhenFull};
 use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
@@ -37,8 +38,7 @@ use crate::query::Parameters;
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 const NO_LEADER: &str =
     "this node has no leader, so it may be missing recent changes; reconnect to another node";
-const NO_MEMORY: &str =
-    "this node has reached its memory limit for unread events, or the next revision is too large";
+const TOO_LARGE: &str = "the next revision is too large for a JSON response";
 /// Keeps nginx from holding events back.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
@@ -124,10 +124,13 @@ async fn relay(
             None | Some(Notice::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
             Some(Notice::Progress { revision, .. }) => Ok(progress(revision).into()),
             Some(Notice::Events { events, .. }) => {
-                let (weight, budget) =
-                    (events.iter().map(|it| it.weight()).sum(), client.events.clone());
-                let encode = move || budget.hold_written(|out| write_changes(out, &events));
-                client.work(weight, encode).await.map_err(|_| ended(NO_MEMORY))
+                let weight = events.iter().map(|it| it.weight()).sum();
+                let mut charge = client.account().charge(0);
+                charge.grow(limits::OUTPUT_BYTES_MAX.min(weight)).await;
+                let encode = move || {
+                    charged::encode(charge, WhenFull::Send, |out| write_changes(out, &events))
+                };
+                client.work(weight, encode).await.map_err(|_| ended(TOO_LARGE))
             }
             Some(Notice::Compacted { compact_revision, .. }) => {
                 Err(event("compacted", None, &json!({ "revision": Number(compact_revision) })))

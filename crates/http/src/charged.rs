@@ -1,0 +1,138 @@
+//! Charges response bodies to their connection's account in the node's buffer pool.
+
+use std::io;
+
+use bytes::Bytes;
+use quorate_api::buffers::Charge;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+
+use crate::error::{Problem, ProblemKind};
+
+/// A longer response is first only measured, and is encoded again once it has been charged.
+const UNCOUNTED_BYTES_MAX: usize = 256 * 1024;
+
+/// What happens to a response if unread responses have overdrawn the pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhenFull {
+    /// The request fails. This is only correct for a request that changes nothing.
+    Refuse,
+    /// The response is sent anyway.
+    Send,
+}
+
+/// Changes `charge` to the size of a response.
+pub(crate) fn resize(
+    charge: &mut Charge,
+    bytes: usize,
+    when_full: WhenFull,
+) -> Result<(), Problem> {
+    if bytes > OUTPUT_BYTES_MAX {
+        return Err(too_large());
+    }
+    if when_full == WhenFull::Refuse && bytes > charge.bytes() {
+        charge.account().pool().check_reply(charge.bytes(), bytes - charge.bytes())?;
+    }
+    charge.set(bytes);
+    Ok(())
+}
+
+/// Keeps `charge` until the last clone of the result is dropped, which happens when the connection
+/// has sent the bytes.
+pub(crate) fn attach(charge: Charge, bytes: Bytes) -> Bytes {
+    Bytes::from_owner(ChargedBytes { bytes, _charge: charge })
+}
+
+/// Returns the output of `write`, with `charge` resized and attached. JSON may need six bytes for
+/// each byte of a value, so a large output is measured first, and `write` is then called again.
+pub(crate) fn encode(
+    mut charge: Charge,
+    when_full: WhenFull,
+    write: impl Fn(&mut Counter) -> io::Result<()>,
+) -> Result<Bytes, Problem> {
+    let mut out = Counter { kept: Vec::new(), kept_max: UNCOUNTED_BYTES_MAX, count: 0 };
+    let written = write(&mut out);
+    resize(&mut charge, out.count, when_full)?;
+    written.map_err(|_| Problem::unexpected_reply())?;
+    if out.kept.len() < out.count {
+        out = Counter { kept: Vec::with_capacity(out.count), kept_max: out.count, count: 0 };
+        write(&mut out).map_err(|_| Problem::unexpected_reply())?;
+    }
+    Ok(attach(charge, out.kept.into()))
+}
+
+fn too_large() -> Problem {
+    let detail = format!(
+        "The JSON response would exceed the limit of {OUTPUT_BYTES_MAX} bytes. Request less data \
+         at a time, or read each value separately as raw bytes."
+    );
+    Problem::new(ProblemKind::TooLarge, detail)
+}
+
+/// Counts what is written, keeps the first bytes, and fails at a limit.
+pub(crate) struct Counter {
+    kept: Vec<u8>,
+    kept_max: usize,
+    count: usize,
+}
+
+impl io::Write for Counter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.count += bytes.len();
+        if self.count <= self.kept_max {
+            self.kept.extend_from_slice(bytes);
+        } else if self.count > OUTPUT_BYTES_MAX {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct ChargedBytes {
+    bytes: Bytes,
+    _charge: Charge,
+}
+
+impl AsRef<[u8]> for ChargedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use quorate_api::buffers::Account;
+
+    use super::*;
+
+    #[test]
+    fn a_response_is_charged_by_its_encoded_size_until_its_last_reference_is_dropped() {
+        const PART: usize = UNCOUNTED_BYTES_MAX;
+        let account = Account::default();
+        let write = |out: &mut Counter| (0..4).try_for_each(|n| out.write_all(&vec![n; PART]));
+        let end = encode(account.charge(7), WhenFull::Refuse, write).unwrap().slice(4 * PART - 1..);
+        assert_eq!((&*end, account.bytes()), (&[3][..], 4 * PART));
+        drop(end);
+        assert_eq!(account.bytes(), 0);
+    }
+
+    #[test]
+    fn writing_ends_at_the_limit_and_keeps_little_until_then() {
+        let endless = encode(Account::default().charge(0), WhenFull::Send, |out| {
+            loop {
+                assert!(out.count <= OUTPUT_BYTES_MAX && out.kept.len() <= UNCOUNTED_BYTES_MAX);
+                out.write_all(&[0; 1000])?;
+            }
+        });
+        assert_eq!(endless.unwrap_err().kind(), ProblemKind::TooLarge);
+    }
+}
