@@ -334,8 +334,12 @@ impl Call {
         mut attempt: impl AsyncFnMut() -> Result<Result<T, Error>, Status>,
     ) -> Result<Result<T, Error>, Status> {
         let clock = &self.server.env.clock;
-        let end = clock.now() + HOLD_TIME;
-        let is_patient = || clock.now() < end && !(self.needs_leader && self.server.is_cut_off());
+        let (began, mut end) = (clock.now(), None);
+        let mut is_patient = || {
+            // The first attempt may have waited long for its turn.
+            let end = *end.get_or_insert((began + HOLD_TIME).max(clock.now() + HOLD_TIME / 2));
+            clock.now() < end && !(self.needs_leader && self.server.is_cut_off())
+        };
         loop {
             match attempt().await {
                 Ok(Err(error @ Error::NotApplied { .. }))
