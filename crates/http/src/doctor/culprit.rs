@@ -92,20 +92,18 @@ fn advice(user: &UserUsage) -> String {
         );
     }
     format!(
-        "if this load is unintended, stop all of the user's clients with `{}`. To undo that, use \
-         --enabled=true",
+        "if this load is unintended, stop all of the user's clients with `{}`",
         stop_command(label)
     )
 }
 
 fn stop_command(label: &str) -> String {
-    const FLAGS: &str = "--enabled=false --disconnect";
     // The label's only special characters are escape sequences, which a shell decodes in $'...'.
     let word = if label.contains('\\') { format!("$'{label}'") } else { label.to_owned() };
     if label.starts_with('-') {
-        format!("quorate user change {FLAGS} -- {word}")
+        format!("quorate user change --enabled=false --disconnect -- {word}")
     } else {
-        format!("quorate user change {word} {FLAGS}")
+        format!("quorate user change {word} --enabled=false --disconnect")
     }
 }
 
