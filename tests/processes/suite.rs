@@ -20,6 +20,7 @@ mod alarms;
 mod audit;
 mod backup;
 mod bootstrap;
+mod buffers;
 mod client;
 mod cluster;
 mod collections;

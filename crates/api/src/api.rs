@@ -120,7 +120,7 @@ pub trait Session {
     fn seen_index(&self) -> u64;
     /// Returns the execution time, excluding waits, of a command whose reply has been polled.
     /// `answers_ago` is 0 for the latest reply. The result is zero for times below a millisecond,
-    /// and for commands short enough to run on the event loop, which are not timed.
+    /// and for short commands that are not timed.
     fn execution_time(&self, answers_ago: u64) -> Duration;
     /// Returns true while a blocking command such as BLPOP is waiting for data. Dropping the
     /// session cancels the wait, and no further element is popped. Do not submit more commands

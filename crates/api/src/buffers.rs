@@ -40,6 +40,9 @@ pub const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pool's size is the memory limit for data divided by this. That is half of the memory which
 /// the default limit leaves free.
 const MEMORY_DIVISOR: u64 = 6;
+/// A request up to this size reserves its memory in one step, so that partly received requests do
+/// not wait for each other.
+const FIRST_RESERVATION_BYTES: usize = 2 * 1024 * 1024;
 
 /// The memory that all connections of a node share. A clone refers to the same pool.
 #[derive(Clone, Debug)]
@@ -147,13 +150,20 @@ impl Pool {
         Error::Overloaded { reason: reason.into() }
     }
 
-    /// Evicts stalled clients whenever other clients need their memory. Never returns.
-    pub async fn supervise<F: Future<Output = ()>>(self, sleep: impl Fn(Duration) -> F) {
+    /// Evicts stalled clients whenever other clients need their memory, and passes the user of
+    /// each to `on_eviction`. Never returns.
+    pub async fn supervise<F: Future<Output = ()>>(
+        self,
+        sleep: impl Fn(Duration) -> F,
+        on_eviction: impl Fn(&Bytes),
+    ) {
         loop {
             self.0.pressure.notified().await;
             loop {
                 sleep(REVIEW_INTERVAL).await;
-                if !self.review() {
+                let is_under_pressure = self.review();
+                self.update(|state| state.evicted_users.clone()).iter().for_each(&on_eviction);
+                if !is_under_pressure {
                     break;
                 }
             }
@@ -183,6 +193,17 @@ impl Pool {
         }
         result
     }
+}
+
+/// Returns the memory to reserve for a request of `announced` bytes, of which `received` have
+/// arrived. The reservation doubles in steps, so a slow upload does not hold memory long before
+/// using it.
+#[inline]
+pub fn reservation(announced: usize, received: usize) -> usize {
+    if announced <= FIRST_RESERVATION_BYTES {
+        return announced;
+    }
+    (received + 1).next_power_of_two().clamp(FIRST_RESERVATION_BYTES, announced)
 }
 
 /// Returns the part of a pool of `limit` bytes that any account may use.

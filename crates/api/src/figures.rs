@@ -1,7 +1,7 @@
 //! Collects the metrics that a node reports in `/metrics` and `INFO metrics`.
 //!
-//! Label values never come from clients, because each distinct value would create a permanent
-//! Prometheus series.
+//! Each distinct label value creates a permanent Prometheus series, so values must come from a
+//! small set that administrators control, such as the names of users. Keys are never labels.
 
 mod of_shards;
 mod of_status;

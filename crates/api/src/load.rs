@@ -22,7 +22,7 @@ pub fn is_urgent(id: Id) -> bool {
     changes_shared(id) || matches!(id, Id::VkvLeaseKeep | Id::SharedCopy | Id::AlarmSet)
 }
 
-/// An amount of write load.
+/// An amount of load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     /// The cost of completed writes: their size in bytes, plus 64 per command and per microsecond
@@ -30,12 +30,15 @@ pub struct Load {
     pub cost: u64,
     /// The time during which at least one write waited for its turn, summed over the Raft groups.
     pub waited: Duration,
+    /// The number of stalled connections that the buffer pool has closed.
+    pub evictions: u64,
 }
 
 impl std::ops::AddAssign for Load {
     fn add_assign(&mut self, other: Self) {
         self.cost = self.cost.saturating_add(other.cost);
         self.waited = self.waited.saturating_add(other.waited);
+        self.evictions = self.evictions.saturating_add(other.evictions);
     }
 }
 
@@ -102,7 +105,7 @@ mod tests {
     #[test]
     fn the_ledger_forgets_old_load_and_the_least_recently_active_users() {
         let ledger = Ledger::default();
-        let load = Load { cost: 7, waited: Duration::from_millis(1) };
+        let load = Load { cost: 7, waited: Duration::from_millis(1), evictions: 2 };
         for second in 0..300 {
             ledger.record(&Bytes::from(second.to_string()), load, Duration::from_secs(second));
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::buffers::Pool;
-use quorate_api::load::Ledger;
+use quorate_api::load::{Ledger, Load};
 use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
@@ -251,8 +251,12 @@ fn complete_config(env: &Env, node: &mut Config, bound: &[Bound]) -> Result<(), 
 
 /// Returns the task that evicts stalled clients when other clients need their memory.
 fn supervise_buffers(env: &Env, node: &Config) -> Task {
-    let clock = Arc::clone(&env.clock);
-    Box::pin(node.buffers.clone().supervise(move |pause| clock.sleep(pause)))
+    let (clock, pool, ledger) = (Arc::clone(&env.clock), node.buffers.clone(), node.ledger.clone());
+    let eviction = Load { evictions: 1, ..Load::default() };
+    Box::pin(async move {
+        let sleep = |pause| clock.sleep(pause);
+        pool.supervise(sleep, |user| ledger.record(user, eviction, clock.now().0)).await;
+    })
 }
 
 /// Sets the addresses for others, unless they are in the settings.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
-use quorate_api::buffers::{Account, Charge};
+use quorate_api::buffers::{Account, Charge, reservation};
 use quorate_api::limits::{COMMAND_BYTES_MAX, UNREAD_BYTES_FREE};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -75,8 +75,7 @@ pub(crate) async fn read_for_pipe(client: &Client, body: Body) -> Result<HeldBod
     Ok(held)
 }
 
-/// Like [`read`], but charges `account`. An announced length is charged all at once, so that partly
-/// received bodies do not wait for each other.
+/// Like [`read`], but charges `account`.
 pub(crate) async fn read_charged(
     account: &Account,
     mut body: Body,
@@ -88,7 +87,7 @@ pub(crate) async fn read_charged(
         return Err(too_large(bytes_max));
     }
     let mut held = HeldBody { bytes: Bytes::new(), charge: account.charge(0), pipe_turn: None };
-    held.grow(announced, pipe_turn).await;
+    held.grow(reservation(announced, 0), pipe_turn).await;
     let mut pieces = Pieces::None;
     let mut length = 0_usize;
     while let Some(frame) = body.frame().await {
@@ -99,7 +98,7 @@ pub(crate) async fn read_charged(
         if length > bytes_max {
             return Err(too_large(bytes_max));
         }
-        held.grow(length, pipe_turn).await;
+        held.grow(reservation(announced, length).max(length), pipe_turn).await;
         pieces = pieces.with(data);
     }
     Ok(HeldBody { bytes: pieces.join(), ..held })

@@ -47,7 +47,7 @@ impl<T> InternalSession<T> {
         };
         if let Some(load) = load {
             drop(load);
-            replica.memory_freed();
+            replica.memory_freed(&self.0.as_ref()?.0);
         }
         self.0.take().map(|(_, context)| (answer, context))
     }

@@ -54,13 +54,14 @@ impl Session for NodeSession {
         let Some(blocked_read) = &mut self.blocked_read else {
             let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
             if load.is_some() {
-                self.driver.borrow_mut().replica.memory_freed();
+                self.driver.borrow_mut().replica.memory_freed(&self.pipeline);
             }
             return Poll::Ready(answer);
         };
         let mut driver = self.driver.borrow_mut();
         let (answer, ends_blocked_read) =
             ready!(blocked_read.poll(&mut driver.replica, &self.pipeline, cx));
+        driver.replica.memory_freed(&self.pipeline);
         if ends_blocked_read {
             blocked_read.end(&mut driver.replica);
             self.blocked_read = None;

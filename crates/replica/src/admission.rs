@@ -78,7 +78,7 @@ impl Admission {
         self.users.retain(|name, user| {
             let is_waiting = self.turns.has_user(name);
             let waited = if is_waiting { on.settings.pace.tick } else { Duration::ZERO };
-            let load = Load { cost: user.cost.take(), waited };
+            let load = Load { cost: user.cost.take(), waited, evictions: 0 };
             if load != Load::default() {
                 on.settings.ledger.record(name, load, now.0);
             }
@@ -99,6 +99,9 @@ impl Replica {
         if let Some((flow, cost)) = pipeline.join_queue(&self.reads.views) {
             self.admission.turns.push(flow, cost, pipeline.clone());
             self.admission.window.set_contended(true);
+            if pipeline.is_next_held_withdrawn() {
+                self.withdraw(pipeline);
+            }
         }
     }
 
@@ -136,6 +139,11 @@ impl Replica {
 
     /// Implements [`quorate_api::Session::withdraw`].
     pub fn withdraw(&mut self, pipeline: &Pipeline) {
+        pipeline.mark_withdrawn();
+        // The client may only have half-closed, and its writes keep nobody else waiting.
+        if self.admission.turns.has_single_session() {
+            return;
+        }
         let Some(flow) = pipeline.leave_queue() else { return };
         self.admission.turns.withdraw(&flow, pipeline, self.local.now());
         self.admission.window.set_contended(!self.admission.turns.is_empty());

@@ -4,7 +4,7 @@
 //! Small amounts are not recorded, so ordinary traffic never touches the state that threads share.
 
 use std::collections::VecDeque;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use quorate_api::buffers::{Account, Charge, Pool};
 use quorate_api::limits::{
@@ -15,6 +15,16 @@ use quorate_api::limits::{
 const GROUP_BYTES: usize = UNREAD_BYTES_FREE / 2;
 /// The approximate memory that the node needs for a submitted command, besides its arguments.
 const COMMAND_OVERHEAD_BYTES: usize = 192;
+
+/// How strongly the pool restricts a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Pressure {
+    None,
+    /// A client that reads slowly is paused rather than buffered.
+    PoolBusy,
+    /// The connection is above its share of a tight pool, or overdraws the pool.
+    AboveShare,
+}
 
 pub(crate) struct Buffers {
     charge: Charge,
@@ -29,11 +39,13 @@ pub(crate) struct Buffers {
     /// How many copies of a submitted command the node holds.
     copies: usize,
     unsent: usize,
-    /// The connection is above its share of a tight pool. The flag is cleared only between turns,
-    /// so that another thread cannot end a pause that the connection's task relies on.
-    is_above_share: bool,
+    /// The highest pressure of this turn. It falls only between turns, because nothing would wake a
+    /// connection whose reason to pause disappears unnoticed.
+    pressure: Pressure,
     /// The connection has waited for memory in this turn.
     has_waited: bool,
+    /// The connection has been in the queue for memory since a large command was last answered.
+    was_queued: bool,
 }
 
 impl Buffers {
@@ -46,8 +58,9 @@ impl Buffers {
             open_group: 0,
             copies: 1,
             unsent: 0,
-            is_above_share: false,
+            pressure: Pressure::None,
             has_waited: false,
+            was_queued: false,
         }
     }
 
@@ -61,25 +74,29 @@ impl Buffers {
         self.charge.bytes() > 0 || self.charge.is_waiting()
     }
 
+    /// Returns whether the connection's input may have been unread for a long time.
+    pub(crate) fn was_queued(&self) -> bool {
+        self.was_queued
+    }
+
     pub(crate) fn is_waiting(&self) -> bool {
         self.charge.is_waiting()
     }
 
     #[inline]
     pub(crate) fn is_above_share(&self) -> bool {
-        self.is_above_share
+        self.pressure == Pressure::AboveShare
     }
 
     /// Returns whether a client that reads slowly should be paused rather than buffered.
     pub(crate) fn is_pool_busy(&self) -> bool {
-        let pool = self.account().pool();
-        pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY)
+        self.pressure >= Pressure::PoolBusy
     }
 
     /// Returns whether some submitted commands must be answered before another is executed.
     #[inline]
     pub(crate) fn has_too_much_submitted(&self) -> bool {
-        self.submitted > 0 && (self.is_above_share || self.submitted >= PIPELINE_BYTES_MAX)
+        self.submitted > 0 && (self.is_above_share() || self.submitted >= PIPELINE_BYTES_MAX)
     }
 
     /// Records the size of the session's command `number`. A router keeps a second copy.
@@ -100,6 +117,7 @@ impl Buffers {
         if self.submitted > 0 {
             while let Some((_, bytes)) = self.groups.pop_front_if(|(last, _)| *last <= number) {
                 self.submitted -= bytes;
+                self.was_queued = false;
             }
             self.update();
         }
@@ -125,7 +143,10 @@ impl Buffers {
     fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         self.has_waited = true;
         let total = self.total() - self.unsubmitted + bytes;
-        ready!(self.charge.poll_grow(cx, total));
+        if self.charge.poll_grow(cx, total).is_pending() {
+            self.was_queued = true;
+            return Poll::Pending;
+        }
         self.unsubmitted = bytes;
         self.update();
         Poll::Ready(())
@@ -133,8 +154,8 @@ impl Buffers {
 
     #[inline]
     pub(crate) fn begin_turn(&mut self) {
-        if self.is_above_share {
-            self.is_above_share = false;
+        if self.pressure != Pressure::None {
+            self.pressure = Pressure::None;
             self.update();
         }
     }
@@ -155,8 +176,20 @@ impl Buffers {
     #[inline(never)]
     fn update(&mut self) {
         self.charge.set(self.total());
-        self.is_above_share =
-            self.is_above_share || self.charge.is_overdrawn() || self.account().must_pause();
+        if !self.is_above_share() {
+            self.pressure = self.pressure.max(self.current_pressure());
+        }
+    }
+
+    fn current_pressure(&self) -> Pressure {
+        let pool = self.account().pool();
+        if self.charge.is_overdrawn() || self.account().must_pause() {
+            Pressure::AboveShare
+        } else if pool.used() > pool.limit() / (BUFFER_POOL_BYTES_MAX / UNREAD_BYTES_EASY) {
+            Pressure::PoolBusy
+        } else {
+            Pressure::None
+        }
     }
 }
 

@@ -209,8 +209,9 @@ impl Charge {
     /// Raises the charge to at least `bytes` as soon as the pool allows that. After `Pending`, call
     /// this method again or call [`Charge::stop_waiting`].
     ///
-    /// The caller must limit `bytes` to the size of about one request, and should ask for all of it
-    /// at once. A task must not wait on one charge while only that task can release another.
+    /// The caller must limit `bytes` to the size of about one request, and should ask for a whole
+    /// [`reservation`](super::reservation) at once. A task must not wait on one charge while only
+    /// that task can release another.
     pub fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         loop {
             let Account { pool, balance } = &self.account;

@@ -64,10 +64,14 @@ pub(super) struct State {
     last_number: u64,
     /// The size of the largest account at the last review.
     largest: usize,
+    /// The memory that only clients could free at the last review.
+    awaiting_clients: usize,
     /// A read was postponed or rejected since the last review.
     has_denied_read: bool,
     pub(super) is_supervised: bool,
     pub(super) evictions: u64,
+    /// The user of each connection that the last review has evicted.
+    pub(super) evicted_users: Vec<Bytes>,
     /// The tasks to wake once the lock is released.
     pub(super) wakers: Vec<Waker>,
 }
@@ -144,7 +148,9 @@ impl State {
     }
 
     pub(super) fn is_exhausted(&mut self) -> bool {
-        let is_exhausted = self.regular_usage() > self.limit;
+        // Memory that is held by requests may be freed only after the postponed read.
+        let is_exhausted =
+            self.regular_usage() > self.limit && self.awaiting_clients > self.limit / 2;
         self.has_denied_read |= is_exhausted;
         is_exhausted
     }
@@ -176,7 +182,10 @@ impl State {
 
     fn fulfil(&mut self, balance: &Arc<Balance>, more: usize) {
         balance.bytes.fetch_add(more, Relaxed);
-        self.update_entry(balance, |entry| entry.waiting -= 1);
+        self.update_entry(balance, |entry| {
+            entry.waiting -= 1;
+            entry.reviews_without_progress = 0;
+        });
     }
 
     /// Fulfils the oldest requests, as far as they fit or the overdraft is available.
@@ -228,10 +237,14 @@ impl State {
     pub(super) fn review(&mut self) -> bool {
         self.is_supervised = self.is_under_pressure();
         self.largest = 0;
+        self.evicted_users.clear();
+        self.awaiting_clients = 0;
         for entry in self.entries.values_mut() {
             let transferred = entry.balance.transferred.load(Relaxed);
             let has_progress = transferred.wrapping_sub(entry.transferred) >= PROGRESS_BYTES_MIN;
-            if has_progress || !entry.balance.awaits_client.load(Relaxed) || !self.is_supervised {
+            let awaits_client = entry.balance.awaits_client.load(Relaxed);
+            self.awaiting_clients += if awaits_client { entry.counted } else { 0 };
+            if has_progress || !awaits_client || !self.is_supervised {
                 entry.transferred = transferred;
                 entry.reviews_without_progress = 0;
             } else {
@@ -240,13 +253,13 @@ impl State {
             self.largest = self.largest.max(entry.counted);
         }
         self.grant_from_reserve();
-        let is_kept_waiting = |it: &Entry| it.waiting > 0 && it.reviews_without_progress == 0;
-        if std::mem::take(&mut self.has_denied_read)
+        // A client that waits for memory while it reads nothing must not cause its own eviction.
+        let is_kept_waiting =
+            |it: &Entry| it.waiting > 0 && !it.balance.awaits_client.load(Relaxed);
+        let is_needed = std::mem::take(&mut self.has_denied_read)
             || self.regular_usage() > self.limit
-            || self.entries.values().any(is_kept_waiting)
-        {
-            self.evict();
-        }
+            || self.entries.values().any(is_kept_waiting);
+        self.evict(is_needed);
         self.is_supervised
     }
 
@@ -262,9 +275,10 @@ impl State {
         }
     }
 
-    /// Evicts the largest stalled connections of the largest users, until stalled clients hold at
-    /// most a quarter of the pool. A client that merely pauses beside a bulk load stays connected.
-    fn evict(&mut self) {
+    /// Evicts a stalled holder of the overdraft if others wait. If memory `is_needed`, also evicts
+    /// the largest stalled connections of the largest users, until stalled clients hold at most a
+    /// quarter of the pool. A client that merely pauses beside a bulk load stays connected.
+    fn evict(&mut self, is_needed: bool) {
         let is_candidate = |it: &Entry| it.is_stalled() && !it.balance.is_evicted.load(Relaxed);
         let mut stalled = Vec::from_iter(self.entries.iter().filter(|(_, it)| is_candidate(it)));
         let total: usize = stalled.iter().map(|(_, entry)| entry.counted).sum();
@@ -278,11 +292,13 @@ impl State {
         for (id, entry) in stalled.into_iter().rev() {
             let blocks_queue =
                 !self.queue.is_empty() && self.overdraft.is_some_and(|(_, holder)| holder == *id);
-            if remaining + std::mem::take(&mut internal) > self.limit / 4 || blocks_queue {
+            let is_excess = remaining + std::mem::take(&mut internal) > self.limit / 4;
+            if (is_needed && is_excess) || blocks_queue {
                 remaining -= entry.counted;
                 entry.balance.is_evicted.store(true, Relaxed);
                 self.wakers.extend(entry.balance.owner().waker.take());
                 self.evictions += 1;
+                self.evicted_users.push(entry.user.clone());
             }
         }
     }

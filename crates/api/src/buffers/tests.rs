@@ -78,6 +78,31 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 }
 
 #[test]
+fn hung_readers_are_evicted_together_even_if_they_wait_for_more_memory() {
+    let pool = pool();
+    let mut hung = Vec::from_iter((0..10).map(|_| charge(&pool, "noisy", 9 * MIB)));
+    for charge in &mut hung {
+        charge.account().set_awaits_client(true);
+        grows(charge, 10 * MIB);
+    }
+    let mut waiting = charge(&pool, "shop", 0);
+    assert!(!grows(&mut waiting, 30 * MIB));
+    review_for(&pool, 1000);
+    assert_eq!(pool.evictions(), 8);
+}
+
+#[test]
+fn large_reads_are_postponed_for_unread_replies_but_not_for_unanswered_requests() {
+    let pool = pool();
+    let charges = [(); 3].map(|()| charge(&pool, "default", 40 * MIB));
+    for awaits_client in [false, true] {
+        charges.iter().for_each(|charge| charge.account().set_awaits_client(awaits_client));
+        pool.review();
+        assert_eq!(pool.is_exhausted(), awaits_client);
+    }
+}
+
+#[test]
 fn far_beyond_the_limit_only_the_reads_of_large_accounts_are_rejected() {
     let pool = pool();
     assert_eq!(pool.check_reply(0, 2 * pool.ceiling()), Ok(()), "the protocol reports the size");
@@ -112,4 +137,11 @@ fn requests_that_grow_in_random_steps_all_finish_within_one_overdraft() {
         assert!(requests.is_empty(), "seed {seed}: the requests are deadlocked");
         assert_eq!((pool.used(), pool.review()), (0, false), "seed {seed}");
     }
+}
+
+#[test]
+fn a_slow_upload_reserves_at_most_twice_what_has_arrived() {
+    assert_eq!(reservation(MIB, 0), MIB);
+    let steps = [0, 1, 2, 5, 16].map(|received| reservation(30 * MIB, received * MIB) / MIB);
+    assert_eq!(steps, [2, 2, 4, 8, 30]);
 }

@@ -31,7 +31,8 @@ pub(super) fn findings(answered: &[&Report]) -> Vec<Finding> {
         if !is_leader_stalled && !is_stalled(report) {
             findings.extend(heaviest_writer(&report.id, load));
         }
-        findings.extend(largest_buffers(&report.id, load));
+        findings
+            .extend(largest_buffers(&report.id, load).or_else(|| most_evicted(&report.id, load)));
     }
     findings
 }
@@ -64,6 +65,18 @@ fn largest_buffers(id: &str, load: &NodeLoad) -> Option<Finding> {
         user.label,
         size::rounded(user.buffer_bytes),
         size::rounded(load.pool_limit_bytes)
+    );
+    Some(Finding::new(&format!("{id} buffers"), State::Advice, found, advice(user)))
+}
+
+/// Names a user whose buffers no longer fill the pool, because the node has just closed the user's
+/// connections.
+fn most_evicted(id: &str, load: &NodeLoad) -> Option<Finding> {
+    let user = load.users.iter().filter(|user| user.evictions > 0).max_by_key(|it| it.evictions)?;
+    let found = format!(
+        "user {} stopped reading replies or sending requests, so the node closed {} of the \
+         user's connections in the last {RECENT_SECONDS} s",
+        user.label, user.evictions
     );
     Some(Finding::new(&format!("{id} buffers"), State::Advice, found, advice(user)))
 }
@@ -117,6 +130,7 @@ mod tests {
             write_cost: cost_mib << 20,
             write_wait: Duration::from_millis(wait_ms),
             buffer_bytes: buffer_mib << 20,
+            evictions: 0,
         }
     }
 
@@ -146,6 +160,13 @@ mod tests {
         assert!(found(&[]).is_empty());
         assert!(found(&[user("shop", 500, 100, 30)]).is_empty());
         assert!(found(&["a", "b", "c", "d", "e"].map(|it| user(it, 20, 4000, 12))).is_empty());
+    }
+
+    #[test]
+    fn a_hung_reader_is_still_named_after_its_eviction() {
+        let hung = UserUsage { evictions: 7, ..user("hung", 0, 0, 0) };
+        let found = found(&[hung, user("shop", 1, 0, 1)]).concat();
+        assert!(found.starts_with("user hung ") && found.contains("closed 7 "), "{found}");
     }
 
     #[test]

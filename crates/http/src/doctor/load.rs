@@ -30,6 +30,8 @@ pub struct UserUsage {
     pub write_wait: Duration,
     /// The user's current part of the buffer pool.
     pub buffer_bytes: u64,
+    /// The number of the user's stalled connections that were closed in the last few seconds.
+    pub evictions: u64,
 }
 
 impl NodeLoad {
@@ -44,6 +46,9 @@ impl NodeLoad {
         }
         for (user, bytes) in figures.numbers("user_buffer_bytes") {
             users.entry(user).or_default().buffer_bytes = bytes;
+        }
+        for (user, evictions) in figures.numbers("user_recent_evictions") {
+            users.entry(user).or_default().evictions = evictions;
         }
         let users = users.into_iter().map(|(user, it)| UserUsage { label: user.to_owned(), ..it });
         Some(Self {
@@ -82,6 +87,7 @@ impl UserUsage {
             write_cost: fields.get("write_cost")?.parse().ok()?,
             write_wait: Duration::try_from_secs_f64(wait_seconds).ok()?,
             buffer_bytes: fields.get("buffer_bytes")?.parse().ok()?,
+            evictions: fields.get("evictions")?.parse().ok()?,
         })
     }
 
@@ -112,13 +118,14 @@ mod tests {
             ("user_recent_write_cost", "9"),
             ("user_recent_write_wait_seconds", "1.5"),
             ("user_buffer_bytes", "3"),
+            ("user_recent_evictions", "2"),
         ] {
             figures.begin(name, Kind::Gauge, "");
             figures.labelled(&[("user", r"a:\x2cb\xff")], value);
         }
         let info = "buffer_pool_used_bytes:4\r\nbuffer_pool_limit_bytes:8\r\n\
                     user_load0:user=a:\\x2cb\\xff,write_cost=9,write_wait_seconds=1.500000,\
-                    buffer_bytes=3,future_field=1\r\n";
+                    buffer_bytes=3,evictions=2,future_field=1\r\n";
         let load = NodeLoad::parse(info).unwrap();
         assert_eq!(load.users[0].name(), b"a:,b\xff");
         assert_eq!(NodeLoad::of(&figures), Some(load));

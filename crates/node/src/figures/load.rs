@@ -12,7 +12,7 @@ use quorate_api::load::{Ledger, UserLoad};
 
 type Read = fn(&UserLoad) -> String;
 
-const WRITE_METRICS: [(&str, Kind, &str, Read); 4] = [
+const LOAD_METRICS: [(&str, Kind, &str, Read); 5] = [
     (
         "user_write_cost_total",
         Kind::Counter,
@@ -39,6 +39,12 @@ const WRITE_METRICS: [(&str, Kind, &str, Read); 4] = [
         "The user's waiting time in the last five seconds.",
         |load| seconds(load.recent.waited),
     ),
+    (
+        "user_recent_evictions",
+        Kind::Gauge,
+        "The user's stalled connections that were closed in the last five seconds.",
+        |load| load.recent.evictions.to_string(),
+    ),
 ];
 
 /// Adds the metrics. `now` is a reading of the node's monotonic clock.
@@ -64,7 +70,7 @@ pub(super) fn describe(ledger: &Ledger, pool: &Pool, now: Duration, figures: &mu
     }
     let named = ledger.by_user(now).into_iter().filter(|(user, _)| !user.is_empty());
     let loads = Vec::from_iter(named.map(|(user, load)| (escape(&user), load)));
-    for (name, kind, help, read) in WRITE_METRICS {
+    for (name, kind, help, read) in LOAD_METRICS {
         figures.begin(name, kind, help);
         for (user, load) in &loads {
             figures.labelled(&[("user", user)], read(load));
@@ -110,7 +116,7 @@ mod tests {
     #[test]
     fn old_load_counts_only_in_the_totals() {
         let (ledger, mut figures) = (Ledger::default(), Figures::default());
-        let load = Load { cost: 7, waited: Duration::from_millis(250) };
+        let load = Load { cost: 7, waited: Duration::from_millis(250), evictions: 3 };
         let now = Duration::from_secs(10);
         ledger.record(&"shop".into(), load, Duration::ZERO);
         ledger.record(&"shop".into(), load, now);
@@ -119,6 +125,7 @@ mod tests {
             ("user_write_cost_total", "14"),
             ("user_write_wait_seconds_total", "0.500000"),
             ("user_recent_write_cost", "7"),
+            ("user_recent_evictions", "3"),
             ("user_recent_write_wait_seconds", "0.250000"),
         ] {
             let samples = Vec::from_iter(figures.numbers::<String>(name));

@@ -108,10 +108,11 @@ impl Estimates {
         }
     }
 
-    /// Records the measured `cost` of one call. An estimate rises at once, and falls gradually.
+    /// Records the measured `cost` of one call. The estimate is a moving average, because a
+    /// short script also appears slow whenever its thread is descheduled.
     pub(super) fn record(&mut self, signature: u32, cost: u32) {
         if let Some(estimate) = self.by_signature.get_mut(&signature) {
-            *estimate = cost.max(*estimate / 2);
+            *estimate = cost.midpoint(*estimate);
             return;
         }
         if self.by_signature.len() == ESTIMATES_MAX {

@@ -45,6 +45,11 @@ impl<K: Ord + Clone, V: Default> FairQueue<K, V> {
         self.flows.is_empty()
     }
 
+    /// Returns the value of the only flow, if there is exactly one flow.
+    pub(super) fn single(&self) -> Option<&V> {
+        self.flows.values().next().filter(|_| self.flows.len() == 1).map(|flow| &flow.value)
+    }
+
     pub(super) fn contains(&self, key: &K) -> bool {
         self.flows.contains_key(key)
     }

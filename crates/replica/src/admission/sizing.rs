@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
     use crate::admission::demand::Demand;
-    use crate::admission::window::{Applicant, Permit};
+    use crate::admission::window::{Applicant, Outcome, Permit};
 
     /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
     /// time to commit each.
@@ -133,7 +133,7 @@ mod tests {
                 self.now_us += 1000;
                 while let Some((_, permit)) = self.in_flight.pop_front_if(|it| it.0 <= self.now_us)
                 {
-                    self.window.release(permit, Some(Duration::ZERO));
+                    self.window.release(permit, Some(Outcome::default()));
                 }
                 let demand = Demand { cost: 20_000, ..Demand::default() };
                 while let Some(permit) = self.window.admit(demand, Applicant::Writing) {

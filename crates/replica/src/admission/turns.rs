@@ -43,6 +43,11 @@ impl Turns {
         self.0.is_empty()
     }
 
+    pub(super) fn has_single_session(&self) -> bool {
+        let sessions = self.0.single().and_then(|user| user.connections.single());
+        sessions.is_some_and(|sessions| sessions.len() == 1)
+    }
+
     pub(super) fn has_user(&self, user: &Bytes) -> bool {
         self.0.contains(user)
     }
@@ -142,7 +147,9 @@ mod tests {
         let mut turns = Turns::default();
         let impatient = Pipeline::default();
         turns.push(flow("u", 0), 1000, impatient.clone());
+        assert!(turns.has_single_session());
         (1..=8).for_each(|number| turns.push(flow("u", number), 1000, Pipeline::default()));
+        assert!(!turns.has_single_session());
         turns.withdraw(&flow("u", 0), &impatient, Mono::default());
         assert_eq!(serve(&mut turns, 8, false), [8, 7, 6, 1, 5, 4, 3, 2]);
         assert!(turns.is_empty());

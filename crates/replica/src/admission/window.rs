@@ -27,10 +27,23 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
+    /// Returns whether the cost depends on earlier calls of the same script or command.
+    #[inline]
+    pub(crate) fn is_estimated(self) -> bool {
+        self.signature != 0
+    }
+
     #[inline]
     pub(crate) fn cost(self) -> u64 {
         self.cost.into()
     }
+}
+
+/// What an applied write has cost in addition to its size.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) execution_time: Duration,
+    pub(crate) reply_bytes: usize,
 }
 
 /// The state of a session that asks for a permit.
@@ -112,7 +125,7 @@ impl Window {
 
     /// Returns whether the write runs a script or long command that has never completed here.
     pub(crate) fn is_unmeasured(&self, permit: Permit) -> bool {
-        permit.signature != 0 && !self.estimates.borrow().contains(permit.signature)
+        permit.is_estimated() && !self.estimates.borrow().contains(permit.signature)
     }
 
     /// Admits a write, or returns `None` if the write's session must wait for a turn.
@@ -135,10 +148,10 @@ impl Window {
     }
 
     /// Releases the permit of an answered write, and returns the write's actual cost.
-    /// `execution_time` is `None` if the write has failed.
+    /// `outcome` is `None` if the write has failed.
     #[inline]
-    pub(crate) fn release(&self, permit: Permit, execution_time: Option<Duration>) -> u64 {
-        if execution_time.is_none() && planted::is(Planted::PermitLeaksAtElection) {
+    pub(crate) fn release(&self, permit: Permit, outcome: Option<Outcome>) -> u64 {
+        if outcome.is_none() && planted::is(Planted::PermitLeaksAtElection) {
             return 0;
         }
         if permit.has_bypassed {
@@ -146,12 +159,15 @@ impl Window {
         } else {
             self.completed.update(|completed| completed + permit.cost());
         }
-        let Some(time) = execution_time else {
+        let Some(Outcome { execution_time: time, reply_bytes }) = outcome else {
             self.has_failure.set(true);
             return 0;
         };
-        let execution_cost = if time.is_zero() { 0 } else { cost_of_time(time) };
-        if permit.signature != 0 {
+        let mut execution_cost = if time.is_zero() { 0 } else { cost_of_time(time) };
+        if permit.is_estimated() {
+            let reply_cost = u32::try_from(reply_bytes).unwrap_or(u32::MAX);
+            execution_cost =
+                execution_cost.saturating_add(reply_cost.saturating_sub(LIGHT_COST_MAX));
             self.estimates.borrow_mut().record(permit.signature, execution_cost);
         }
         u64::from(permit.base_cost) + u64::from(execution_cost)

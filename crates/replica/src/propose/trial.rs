@@ -144,7 +144,10 @@ pub(crate) fn make_entry(
                 scope: None,
                 growth: 0,
                 versioned_bytes: 0,
-                stopwatch: inputs.lane_since.map(|(clock, _)| Stopwatch::start(clock)),
+                stopwatch: inputs
+                    .lane_since
+                    .or(inputs.loop_since)
+                    .map(|(clock, _)| Stopwatch::start(clock)),
                 took: Vec::new(),
             };
             let kept = match run.run(scripts) {

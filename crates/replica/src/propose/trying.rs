@@ -83,6 +83,14 @@ impl Trying {
     }
 }
 
+/// Reports the execution time of each slow request of a trial.
+fn report_times(on: &Local, taken: &Taken, made: &Made) {
+    // The attempts of blocked clients are tried alone.
+    if taken.attempts.is_empty() {
+        made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
+    }
+}
+
 /// Tells the node of its client how long the `nth` request of a trial has taken.
 fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
     let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
@@ -165,6 +173,9 @@ impl Scripts {
             return None;
         }
         machine.tried_on_loop = last.0.next();
+        if let Ok(made) = &made {
+            report_times(on, &taken, made);
+        }
         Some(Outcome { taken, made: made.map(Some), is_killed: false })
     }
 
@@ -238,11 +249,8 @@ impl Scripts {
         let is_current = trying.is_current(on);
         let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
         debug_assert!(!is_deferred, "a trial that is deferred on its lane starts again for ever");
-        // The attempts of blocked clients are tried alone.
-        if let Ok(made) = &made
-            && trying.taken.attempts.is_empty()
-        {
-            made.took.iter().for_each(|(nth, took)| tell_time(on, &trying.taken, *nth, *took));
+        if let Ok(made) = &made {
+            report_times(on, &trying.taken, made);
         }
         let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
         Some(trying.end(made))

@@ -278,8 +278,12 @@ impl Replica {
         self.local.wake();
     }
 
-    /// Call this when a client has taken a large answer: its next long read may start now.
-    pub fn memory_freed(&mut self) {
+    /// Call this when a client has taken a large answer: its next long read or write may start now.
+    pub fn memory_freed(&mut self, pipeline: &Pipeline) {
+        if pipeline.is_next_held_a_write() {
+            self.go_on(pipeline);
+            self.wake();
+        }
         self.reads.deferred.start_long(&self.local);
     }
 

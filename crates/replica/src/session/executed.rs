@@ -1,7 +1,7 @@
-//! Records the execution time of commands for the slow log.
+//! Records the execution time of commands for the slow log and for admission.
 //!
-//! Only work on worker threads is timed. The event loop limits the work for each command, so every
-//! slow command runs on a worker thread, and fast commands avoid the cost of reading the clock.
+//! Only scripts and work on worker threads are timed. The event loop limits the work for any other
+//! command, so fast commands avoid the cost of reading the clock.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) struct Executed {
 }
 
 impl Executed {
-    /// Returns how long the command `number` has run on worker threads.
+    /// Returns how long the command `number` has run, or zero if it was not timed.
     #[inline]
     pub(super) fn time_of(&self, number: u64) -> Duration {
         if number >= self.end {

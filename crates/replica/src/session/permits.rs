@@ -5,11 +5,12 @@ use std::rc::Rc;
 
 use quorate_api::Answer;
 use quorate_api::acl::AclVersion;
+use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{CommandKind, Pipeline, State, TAKEN_ALONG_MAX, Views, Waiter};
 use crate::admission::demand::Demand;
-use crate::admission::window::{Applicant, Permit, Window};
+use crate::admission::window::{Applicant, Outcome, Permit, Window};
 use crate::admission::{Flow, User};
 
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub(super) struct Permits {
     queued_in: Option<Flow>,
     /// The cost that the current turn may still admit.
     credit: u64,
+    /// The client no longer waits for the commands with lower numbers.
+    withdrawn_until: u64,
 }
 
 impl Permits {
@@ -32,14 +35,22 @@ impl Permits {
 }
 
 impl State {
+    /// Returns whether the connection must collect replies before another write may produce one.
+    #[inline]
+    fn has_too_many_replies(&self) -> bool {
+        self.account.get().is_some_and(|account| account.bytes() >= PIPELINE_BYTES_MAX)
+    }
+
     /// Returns a permit for the session's next command, or `None` if the command must wait.
     #[inline]
     pub(super) fn acquire(&mut self, kind: CommandKind, demand: Demand) -> Option<Permit> {
+        let has_too_many_replies = self.has_too_many_replies();
         let permits = &mut self.permits;
         let (CommandKind::Write, Some(window)) = (kind, &permits.window) else {
             return Some(Permit::default());
         };
         let applicant = match permits.queued_in {
+            _ if has_too_many_replies => return None,
             None if self.writes == 0 => Applicant::Idle,
             None => Applicant::Writing,
             Some(_) if permits.credit > 0 => Applicant::OnTurn,
@@ -56,8 +67,11 @@ impl State {
         let Some(window) = self.permits.window.as_ref().filter(|_| waiter.permit.cost() > 0) else {
             return;
         };
-        let execution_time = answer.is_ok().then(|| self.executed.time_of(waiter.number));
-        let cost = window.release(waiter.permit, execution_time);
+        let outcome = answer.as_ref().ok().map(|reply| Outcome {
+            execution_time: self.executed.time_of(waiter.number),
+            reply_bytes: if waiter.permit.is_estimated() { waiter.weight_of(reply) } else { 0 },
+        });
+        let cost = window.release(waiter.permit, outcome);
         if let Some(user) = &self.permits.user {
             user.cost.update(|sum| sum + cost);
         }
@@ -66,7 +80,7 @@ impl State {
     /// Returns the position of the first held write, if the order of commands allows that write to
     /// start now, together with the held reads before it.
     pub(super) fn next_write(&self, views: &Views) -> Option<usize> {
-        if self.reads > 0 || self.is_staging {
+        if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
             return None;
         }
         let mut leading = self.held.iter().take(TAKEN_ALONG_MAX + 1);
@@ -122,6 +136,17 @@ impl Pipeline {
     /// Marks the session as not queued, and returns the flow in which the session has waited.
     pub(crate) fn leave_queue(&self) -> Option<Flow> {
         self.0.borrow_mut().permits.queued_in.take()
+    }
+
+    /// Records that none of the commands so far may wait for a turn any more.
+    pub(crate) fn mark_withdrawn(&self) {
+        let state = &mut *self.0.borrow_mut();
+        state.permits.withdrawn_until = state.base + state.answers.len() as u64;
+    }
+
+    pub(crate) fn is_next_held_withdrawn(&self) -> bool {
+        let state = self.0.borrow();
+        state.held.front().is_some_and(|held| held.number < state.permits.withdrawn_until)
     }
 
     pub(crate) fn set_credit(&self, cost: u64) {

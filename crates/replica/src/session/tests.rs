@@ -330,3 +330,16 @@ fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
         drop(waiter.answer(answer, 1));
     }
 }
+
+#[test]
+fn no_write_starts_while_the_client_has_not_collected_large_replies() {
+    let pipeline = Pipeline::weighing(Pool::default(), Owned::All);
+    pipeline.set_window(Rc::default());
+    let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
+    drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
+    hold(&pipeline, CommandKind::Write);
+    assert!(pipeline.join_queue(&Views::default()).is_none());
+    assert!(pipeline.release(false, &Views::default()).is_none());
+    assert_eq!(answers(&pipeline).len(), 1);
+    assert!(pipeline.release(false, &Views::default()).is_some());
+}

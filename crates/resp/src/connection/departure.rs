@@ -35,8 +35,10 @@ impl Connection {
         }
         let clock = &self.server.env.clock;
         let is_active = budget.commands < TURN_COMMANDS_MAX || budget.bytes < TURN_BYTES_MAX;
-        let has_given_up =
+        let was_silent =
             !is_active && clock.now().since(session.profile.last_active()) >= SILENCE_MIN;
+        // A connection cannot observe the silence while it waits for memory.
+        let has_given_up = was_silent || session.replies.buffers.was_queued();
         if has_given_up {
             session.node.withdraw();
         }
@@ -54,8 +56,9 @@ impl Connection {
         self.departure = None;
         // A reply that was written since then would have revealed a closed socket.
         if taken == self.session.replies.taken {
-            self.session.node.withdraw();
-            if has_given_up && self.session.replies.awaits_long_read() {
+            if !self.session.replies.awaits_long_read() {
+                self.session.node.withdraw();
+            } else if has_given_up {
                 return Poll::Ready(());
             }
         }

@@ -3,7 +3,7 @@
 
 use std::task::{Context, Poll, ready};
 
-use quorate_api::buffers::Pool;
+use quorate_api::buffers::{Pool, reservation};
 
 use super::{Budget, Connection, TURN_BYTES_MAX};
 
@@ -31,7 +31,7 @@ impl Connection {
         } else {
             // A large buffer would otherwise be refilled with later commands, and never be freed.
             self.input.shrink(self.needed);
-            self.reserve(cx, self.needed)
+            self.reserve(cx, reservation(self.needed, self.input.unread().len()))
         }
     }
 
@@ -88,9 +88,10 @@ impl Connection {
         let written = unsent_before.saturating_sub(replies.unsent_bytes());
         account.record_transfer(written + TURN_BYTES_MAX - budget.bytes);
         let awaits_input = self.is_starved && self.session.is_ready() && replies.all_answered();
-        let awaits_client =
-            replies.unsent_bytes() > 0 || awaits_input || self.session.waits_for_element();
-        account.set_awaits_client(awaits_client && !replies.buffers.is_waiting());
+        let awaits_input = awaits_input && !replies.buffers.is_waiting();
+        account.set_awaits_client(
+            replies.unsent_bytes() > 0 || awaits_input || self.session.waits_for_element(),
+        );
         ready!(account.poll_evicted(cx));
         tracing::warn!(
             addr = %self.session.profile.addr,

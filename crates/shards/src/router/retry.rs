@@ -61,8 +61,8 @@ impl Mode {
 enum Action {
     /// Reply with nil, because the blocking command has timed out or was cancelled.
     Expire,
-    /// Wait for the response to an earlier part. The router's timeout is suspended, because the
-    /// member that is executing the earlier part enforces its own timeout.
+    /// Wait for the response to another part. The router's timeout is suspended, because the
+    /// member that is executing the other part enforces its own timeout.
     AwaitResponse,
     /// Send the part on this upstream.
     Send(UpstreamId),
@@ -103,6 +103,11 @@ impl Pass {
             return Action::Expire;
         }
         if keeps_order && self.unsettled.overlaps(part) {
+            return Action::AwaitResponse;
+        }
+        // A busy member can take long to reject the rest of a pipeline. Only a blocking command may
+        // never be answered.
+        if part.is_overtaken && self.blocked_upstream.is_none() {
             return Action::AwaitResponse;
         }
         match upstream {

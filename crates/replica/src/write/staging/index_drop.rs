@@ -5,7 +5,7 @@
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::{Answer, Error};
+use quorate_api::{Answer, Error, Reply};
 use quorate_keyspace::DropStep;
 
 use super::{ATTEMPTS_MAX, Request};
@@ -52,6 +52,9 @@ impl IndexDrop {
     ) -> Poll<Answer> {
         while let Poll::Ready(answer) = self.session.poll_answer(cx) {
             match answer {
+                Ok(Reply::Error(error)) if self.step != DropStep::default() => {
+                    return Poll::Ready(Err(interrupted(&error.spelled())));
+                }
                 Ok(reply) => {
                     let Some(next) = DropStep::after(&reply) else { return Poll::Ready(Ok(reply)) };
                     self.step = next;

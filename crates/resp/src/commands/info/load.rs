@@ -32,12 +32,16 @@ fn write(figures: &Figures, is_visible: impl Fn(&str) -> bool, lines: &mut Lines
     for (user, bytes) in figures.numbers("user_buffer_bytes") {
         users.entry(user).or_default().buffer_bytes = bytes;
     }
+    for (user, evictions) in figures.numbers("user_recent_evictions") {
+        users.entry(user).or_default().evictions = evictions;
+    }
     users.retain(|_, usage| *usage != Usage::default());
-    for (at, (user, Usage { cost, wait_seconds, buffer_bytes })) in users.into_iter().enumerate() {
+    for (at, (user, usage)) in users.into_iter().enumerate() {
+        let Usage { cost, wait_seconds, buffer_bytes, evictions } = usage;
         let user = if is_visible(user) { user } else { "(redacted)" };
         lines.line(&format!(
             "user_load{at}:user={user},write_cost={cost},write_wait_seconds={wait_seconds:.6},\
-             buffer_bytes={buffer_bytes}"
+             buffer_bytes={buffer_bytes},evictions={evictions}"
         ));
     }
 }
@@ -47,6 +51,7 @@ struct Usage {
     cost: u64,
     wait_seconds: f64,
     buffer_bytes: u64,
+    evictions: u64,
 }
 
 #[cfg(test)]
@@ -67,8 +72,10 @@ mod tests {
         assert_eq!(
             Vec::from_iter(lines.0.lines().skip(POOL_METRICS.len())),
             [
-                "user_load0:user=loader,write_cost=9,write_wait_seconds=0.000000,buffer_bytes=0",
-                "user_load1:user=(redacted),write_cost=0,write_wait_seconds=0.000000,buffer_bytes=5"
+                "user_load0:user=loader,write_cost=9,write_wait_seconds=0.000000,\
+                 buffer_bytes=0,evictions=0",
+                "user_load1:user=(redacted),write_cost=0,write_wait_seconds=0.000000,\
+                 buffer_bytes=5,evictions=0"
             ]
         );
     }

@@ -1,0 +1,104 @@
+//! Sends random pipelines that exceed the smallest buffer pool. Every pipeline must complete with
+//! the correct replies, and the pool must then be empty.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread;
+
+use crate::client::command;
+use crate::cluster::{Cluster, SHARDS};
+use crate::patience::{LONG, until};
+use crate::seed::Random;
+
+const ROUNDS: usize = 12;
+
+/// The requests of one client, and the replies that the client must receive.
+#[derive(Default)]
+struct Pipeline {
+    requests: Vec<u8>,
+    replies: Vec<u8>,
+}
+
+impl Pipeline {
+    /// Draws writes and reads of `key` until the requests and replies total `bytes`.
+    fn draw(random: &mut Random, key: &str, bytes: usize) -> Self {
+        let value_bytes_max = [20_000, 200_000, 3_000_000][random.below(3)];
+        let mut pipeline = Self::default();
+        while pipeline.requests.len() + pipeline.replies.len() < bytes {
+            let value = random.below(10).to_string().repeat(1 + random.below(value_bytes_max));
+            pipeline.push(&["SET", key, &value], "+OK\r\n");
+            let bulk = format!("${}\r\n{value}\r\n", value.len());
+            for _ in 0..random.below(3) {
+                match random.below(4) {
+                    0 => pipeline
+                        .push(&["EVAL", "return redis.call('GET', KEYS[1])", "1", key], &bulk),
+                    1 => pipeline.push(&["ECHO", &value], &bulk),
+                    _ => pipeline.push(&["GET", key], &bulk),
+                }
+            }
+        }
+        pipeline.push(&["DEL", key], ":1\r\n");
+        pipeline
+    }
+
+    fn push(&mut self, words: &[&str], reply: &str) {
+        self.requests.extend(command(words).get_packed_command());
+        self.replies.extend_from_slice(reply.as_bytes());
+    }
+
+    /// Runs the pipeline. A client that `writes_first` reads only after its last request, as
+    /// redis-py does.
+    fn run(&self, addr: &str, writes_first: bool) {
+        let stream = TcpStream::connect(addr).unwrap();
+        stream.set_read_timeout(Some(LONG)).unwrap();
+        stream.set_write_timeout(Some(LONG)).unwrap();
+        thread::scope(|scope| {
+            let writer = scope.spawn(|| (&stream).write_all(&self.requests).unwrap());
+            if writes_first {
+                writer.join().unwrap();
+            }
+            for expected in self.replies.chunks(64 * 1024) {
+                let mut received = vec![0; expected.len()];
+                (&stream).read_exact(&mut received).unwrap();
+                if received != expected {
+                    let equal = received.iter().zip(expected).take_while(|(a, b)| a == b).count();
+                    panic!("wrong reply: {:.200}", String::from_utf8_lossy(&received[equal..]));
+                }
+            }
+        });
+    }
+}
+
+fn run_rounds(flags: &[&str]) {
+    let cluster = Cluster::with_flags(1, &[flags, &["--max-memory", "480mb"]].concat());
+    let (mut random, addr) = (Random::new(cluster.seed()), cluster.addr(0));
+    for _ in 0..ROUNDS {
+        // The node may evict clients that read nothing, so such clients must fit into the pool.
+        let writes_first = random.below(2) == 0;
+        let (clients, bytes) = match writes_first {
+            true => (1 + random.below(2), 50_000_000),
+            false => (1 + random.below(30), 300_000_000),
+        };
+        let draw = |client| Pipeline::draw(&mut random, &format!("k{client}"), bytes / clients);
+        let pipelines = Vec::from_iter((0..clients).map(draw));
+        thread::scope(|scope| {
+            for pipeline in &pipelines {
+                scope.spawn(move || pipeline.run(addr, writes_first));
+            }
+        });
+        until("the pool is empty", LONG, || {
+            let info: String = cluster.ask(0, &["INFO", "load"]);
+            if info.contains("buffer_pool_used_bytes:0\r\n") { Ok(()) } else { Err(info) }
+        });
+    }
+}
+
+#[test]
+fn random_large_pipelines_complete_without_errors() {
+    run_rounds(&[]);
+}
+
+#[test]
+fn random_large_pipelines_complete_without_errors_through_a_router() {
+    run_rounds(SHARDS);
+}
