@@ -64,6 +64,8 @@ fn body(path: &str, method: &str) -> &'static str {
         "/v1/cluster/transfer" => r#"{"to":"n1"}"#,
         "/v1/cluster/shards/grow" => r#"{"shards":2}"#,
         "/v1/cluster/shards/split" => r#"{"slots":"1"}"#,
+        "/v1/cluster/quotas/set" => r#"{"prefixes":[{"prefix":"a"}],"quota_bytes":2147483648}"#,
+        "/v1/cluster/quotas/remove" => r#"{"prefixes":[{"prefix":"a"}]}"#,
         // Redis connections check the rights of commands; see the tests of processes.
         "/v1/commands" => r#"{"commands":[],"transaction":true}"#,
         "/v1/versioned/txn" => r#"{"then":[{"put":{"key":"a","value":"b"}}]}"#,

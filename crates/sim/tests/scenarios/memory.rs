@@ -264,7 +264,10 @@ fn passes_a_chain_that_no_entry_holds() -> bool {
     let (mut sim, nodes) = limited(EngineKind::Memory);
     let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
     let waiting = block(&mut sim, &nodes, (0..CLIENTS).map(moves));
-    let push = format!("RPUSH q0 {}", "v".repeat(900_000));
+    // Enlarge the admission window, so that the pops are admitted together with the push.
+    let large = "v".repeat(900_000);
+    send(&mut sim, 1, std::iter::repeat_n(format!("SET filler {large} XX"), 20));
+    let push = format!("RPUSH q0 {large}");
     let pops = (0..CLIENTS).map(|n| format!("LPOP q{n}"));
     let replies = send(&mut sim, 1, [push].into_iter().chain(pops));
     replies[1..].iter().all(|it| *it == Frame::Nil)

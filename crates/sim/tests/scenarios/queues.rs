@@ -60,6 +60,9 @@ impl Connection {
     }
 }
 
+/// Only with some seeds does the client register again before its node has received the pop.
+const RACE_SEEDS: std::ops::Range<u64> = 1..25;
+
 /// Elements that are left of two, when `fault` befalls the leader that has popped one of them for a
 /// client whose node does not know it yet.
 fn left_of_two(seed: u64, fault: Fault) -> Frame {
@@ -95,7 +98,7 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
 #[test]
 fn nothing_more_is_popped_for_a_client_whose_node_hears_late_that_it_was_served() {
     for fault in [Fault::Killed, Fault::CutOff] {
-        for seed in 1..6 {
+        for seed in RACE_SEEDS {
             assert_eq!(left_of_two(seed, fault), Frame::Int(1), "{fault:?}, seed {seed}");
         }
     }
@@ -107,7 +110,7 @@ fn a_node_that_hands_in_its_clients_too_early_is_found() {
     use quorate_consensus::planted::{Planted, plant};
 
     plant(Some(Planted::TicketsHandedInEarly));
-    let left: Vec<Frame> = (1..6).map(|seed| left_of_two(seed, Fault::CutOff)).collect();
+    let left: Vec<Frame> = RACE_SEEDS.map(|seed| left_of_two(seed, Fault::CutOff)).collect();
     plant(None);
     assert!(left.contains(&Frame::Int(0)), "not found: {left:?}");
 }

@@ -367,14 +367,15 @@ fn an_answer_serves_no_read_that_began_after_its_request() {
     (1..5).for_each(|seed| assert_eq!(read_behind_another(seed), bulk("new"), "seed {seed}"));
 }
 
-/// The reply to a write that a cut-off leader has appended. When it is back, its reads ask the new
-/// leader, whose commit index is beyond that entry.
-fn write_of_a_deposed_leader(seed: u64) -> Frame {
+/// Returns whether the reply to a write that a cut-off leader has appended matches the majority's
+/// data. When that node is back, its reads ask the new leader, whose commit index is beyond that
+/// entry. The write may succeed only by being forwarded to the new leader.
+fn deposed_leader_replies_truthfully(seed: u64) -> bool {
     let mut sim = Sim::new(seed, 3);
     let leader = sim.leader().unwrap();
     let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
     others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
-    let lost = sim.begin(leader, &[&["SET", "k", "lost"]]);
+    let late = sim.begin(leader, &[&["SET", "k", "late"]]);
     sim.until("another leads", |sim| sim.leader().is_some_and(|new| new != leader));
     assert_eq!(sim.ask(others[0], &["SET", "k", "new"]).0, ok());
     sim.world.wire().heal_all();
@@ -382,14 +383,19 @@ fn write_of_a_deposed_leader(seed: u64) -> Frame {
         drop(sim.begin(leader, &[&["GET", "k"]]));
         sim.run_for(Duration::from_millis(5));
     }
-    sim.answers(lost).remove(0).0
+    let reply = sim.answers(late).remove(0).0;
+    let value = sim.ask(others[0], &["GET", "k"]).0;
+    if is_not_applied(&reply) {
+        value == bulk("new")
+    } else {
+        (reply, value) == (ok(), bulk("late"))
+    }
 }
 
 #[test]
 fn the_commit_index_of_a_new_leader_commits_no_entry_of_the_old_one() {
     for seed in 1..9 {
-        let reply = write_of_a_deposed_leader(seed);
-        assert!(is_not_applied(&reply), "seed {seed}: {reply:?}");
+        assert!(deposed_leader_replies_truthfully(seed), "seed {seed}");
     }
 }
 
@@ -404,7 +410,7 @@ fn a_wrong_shortcut_of_each_kind_is_found() {
     };
     // raft-rs panics when the new leader replaces an entry that counts as committed.
     let is_committed = |seed| {
-        std::panic::catch_unwind(|| write_of_a_deposed_leader(seed)).map_or(true, |it| it == ok())
+        !std::panic::catch_unwind(|| deposed_leader_replies_truthfully(seed)).unwrap_or(false)
     };
     let checks: [(Planted, &dyn Fn() -> bool); 5] = [
         (Planted::AnyAskerConfirms, &|| read_in_a_minority_of_five() == bulk("old")),

@@ -144,7 +144,8 @@ mod tests {
     #[test]
     fn totals_by_user_include_users_without_redis_connections_and_older_members() {
         let load = "buffer_pool_used_bytes:7\nbuffer_pool_limit_bytes:99\n\
-                    user_load0:user=a\\x2cb,write_cost=9,write_wait_seconds=1.5,buffer_bytes=7\n";
+                    user_load0:user=a\\x2cb,write_cost=9,write_wait_seconds=1.5,\
+                    buffer_bytes=7,evictions=0\n";
         let members = [
             ("id=2 user=a,b tot-mem=5", load),
             ("id=2 user=idle tot-mem=4", load),
