@@ -53,7 +53,8 @@ impl Session for NodeSession {
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         let Some(blocked_read) = &mut self.blocked_read else {
             let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
-            if load.is_some() {
+            if let Some(load) = load {
+                drop(load);
                 self.driver.borrow_mut().replica.memory_freed(&self.pipeline);
             }
             return Poll::Ready(answer);

@@ -110,8 +110,8 @@ pub(crate) type Weighed = (Answer, Option<Box<Charge>>);
 /// Smaller answers are not worth weighing.
 const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large answers own their memory until the connection takes them. Lists always do. All other
-/// answers share their memory with the engine.
+/// Which large answers own their memory until the connection takes them. Lists and the answers of
+/// writes always do. All other answers share their memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Owned {
     /// All: the engine reads them from a disk.
@@ -434,7 +434,7 @@ impl State {
     /// refused, because the write has happened.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
         let Ok(reply) = &answer else { return (answer, None) };
-        let Some(pool) = self.pool_of(reply) else { return (answer, None) };
+        let Some(pool) = self.pool_of(waiter.kind, reply) else { return (answer, None) };
         let bytes = waiter.weight_of(reply);
         if bytes < WEIGHED_BYTES_MIN {
             return (answer, None);
@@ -456,9 +456,10 @@ impl State {
     }
 
     /// The pool for an answer that owns its memory.
-    fn pool_of(&self, reply: &Reply) -> Option<&Pool> {
+    fn pool_of(&self, kind: CommandKind, reply: &Reply) -> Option<&Pool> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
-        let is_owned = is_list || self.owned == Owned::All || self.remakes;
+        let is_from_write = matches!(reply, Reply::Bulk(_)) && kind.is_write();
+        let is_owned = is_list || is_from_write || self.owned == Owned::All || self.remakes;
         self.pool.as_ref().filter(|_| is_owned)
     }
 
@@ -618,7 +619,7 @@ impl Waiter {
             return Some(Error::not_applied("the client's session has ended"));
         }
         let held = state.account.get().map_or(0, Account::bytes);
-        state.pool_of(reply)?.check_reply(held, self.weight_of(reply)).err()
+        state.pool_of(self.kind, reply)?.check_reply(held, self.weight_of(reply)).err()
     }
 
     /// The highest index at which an answer to its session was true.

@@ -168,6 +168,7 @@ impl Connection {
         self.session.renew_limits();
         self.finish_turn(&budget);
         let was_paused = self.is_paused_by_output();
+        let was_output_full = self.session.replies.is_output_full();
         let before = self.session.replies.unsent_bytes();
         let sent = match self.session.poll_send(cx, &mut self.stream) {
             Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
@@ -196,6 +197,7 @@ impl Connection {
             || self.session.has_more_answers
             || (sent && may_have_more)
             || (was_paused && !self.is_paused_by_output())
+            || (was_output_full && !self.session.replies.is_output_full())
         {
             self.server.env.tasks.wake_later(cx.waker());
         }

@@ -333,7 +333,7 @@ fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
 
 #[test]
 fn no_write_starts_while_the_client_has_not_collected_large_replies() {
-    let pipeline = Pipeline::weighing(Pool::default(), Owned::All);
+    let pipeline = Pipeline::weighing(Pool::default(), Owned::Remade);
     pipeline.set_window(Rc::default());
     let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
     drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
