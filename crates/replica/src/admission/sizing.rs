@@ -43,8 +43,8 @@ pub(super) struct Sizing {
     decayed_at: Mono,
     /// The number of rounds since the last uncongested round.
     congested_rounds: u32,
-    /// The size to restore after the current remeasurement.
-    size_after_draining: Option<u64>,
+    /// The size that the window had before the current remeasurement.
+    size_before_draining: Option<u64>,
 }
 
 impl Sizing {
@@ -61,7 +61,7 @@ impl Sizing {
         if has_new && self.round.is_none() && window.occupied() > 0 {
             let cost = window.occupied();
             let is_uncongested = cost <= SIZE_MIN + window.last_cost.get();
-            if self.size_after_draining.is_some() && !is_uncongested {
+            if self.size_before_draining.is_some() && !is_uncongested {
                 return;
             }
             self.round = Some(Round { began: now(), end: self.admitted, cost, is_uncongested });
@@ -87,10 +87,11 @@ impl Sizing {
         window.size.set(justified.max(least).clamp(SIZE_MIN, SIZE_MAX));
         self.confirmed = self.confirmed.max(justified);
         self.congested_rounds = if round.is_uncongested { 0 } else { self.congested_rounds + 1 };
-        if let Some(size) = self.size_after_draining.take() {
-            window.size.set(size);
+        if let Some(size) = self.size_before_draining.take() {
+            // An empty window refills in one burst, which would exceed the target at the full size.
+            window.size.set((size / 2).max(SIZE_MIN));
         } else if self.congested_rounds >= REMEASURE_ROUNDS && target > QUEUE_TIME * 2 {
-            self.size_after_draining = Some(window.size.replace(SIZE_MIN));
+            self.size_before_draining = Some(window.size.replace(SIZE_MIN));
             self.congested_rounds = 0;
         }
     }

@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CommandKind, Waiter, Weighed};
+use crate::admission::window::Permit;
 
 /// A read that was answered while an earlier one was on a lane.
 #[derive(Debug)]
@@ -172,7 +173,7 @@ impl Waiter {
             let at = usize::try_from(number - state.base).ok()?;
             let answer = state.answers.get_mut(at)?.take()?;
             state.reads += 1;
-            let waiter = Self::new(&self.pipeline, number, kind, None);
+            let waiter = Self::new(&self.pipeline, number, kind, Some(Permit::default()));
             Some(Retracted { waiter, now_ms, part, answer })
         };
         later.into_iter().filter_map(retract).collect()

@@ -110,7 +110,7 @@ fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_i
     world.fake.hold();
     world.push(other, &large);
     let pushed = world.push(second, &large);
-    assert!(pushed < MB);
+    assert!(pushed < large.len());
     review_for_two_seconds(&mut world, &pool);
     assert!(world.is_gone(hung));
     world.release(usize::MAX);

@@ -218,7 +218,11 @@ impl Exchange {
 
     /// Fails if the node has no memory for a read response of size `bytes`.
     pub(super) fn check_space(&self, bytes: usize) -> Result<(), Error> {
-        self.unread_bytes.pool().check_reply(0, bytes)
+        if bytes <= quorate_api::limits::UNREAD_BYTES_FREE {
+            return Ok(());
+        }
+        // All sessions share one account, so they must also share that account's allowance.
+        self.unread_bytes.pool().check_reply(self.unread_bytes.bytes(), bytes)
     }
 
     /// Runs `change` on the locked state, releases the lock, and then wakes the waker that `change`

@@ -427,9 +427,12 @@ fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
     assert_eq!(link.relay.lock().woken, [ID.index]);
 
     let _others = link.router.unread_bytes.charge(link.router.unread_bytes.pool().ceiling());
-    let mut reservation = signal.reserve(200 << 20);
+    let mut reservation = signal.reserve(70_000);
     reservation.is_read = true;
-    let huge = Response { reservation: Some(reservation), ..Ok(value.clone()).into() };
+    let huge = Response {
+        reservation: Some(reservation),
+        ..Ok(Reply::Bulk(vec![0; 70_000].into())).into()
+    };
     assert_eq!(link.answer(huge).answer, Err(Pool::overloaded()));
     assert!(signal.has_space(1));
     assert_eq!(link.answer(large(false)).answer, Ok(value.clone()), "a write has happened");
