@@ -122,6 +122,7 @@ script itself. A script can therefore read the clock, use random numbers, and ac
 
 - A running script blocks other writes, but not reads. When the script exceeds the leader's `busy-reply-threshold` (5 seconds by default), writes and `EXEC`
   fail with `BUSY`, except for writes that reached the leader together with the script. `PING`, reads and queueing commands in `MULTI` continue to work.
+  The threshold applies to each script separately. A pipeline of scripts is committed in portions of about 50 ms.
 - `SCRIPT KILL` can be sent to any node. It always terminates the script and discards all of the script's writes, so there is no `UNKILLABLE` error.
 - If a script raises an error, its earlier writes are kept, as in Redis. If a script runs out of Lua memory, all of its writes are discarded.
 - The script cache is replicated to all nodes and persists across restarts. It holds up to 500 scripts sent with `EVAL`, and up to 64 MiB of scripts loaded with
