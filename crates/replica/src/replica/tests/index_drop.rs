@@ -69,7 +69,8 @@ fn the_steps_do_not_continue_on_a_new_index_of_the_same_name() {
     cluster.pass(90);
     resume(&mut cluster, 300);
     let replies = replies(&cluster, "n3: b < ");
-    assert!(replies[0].contains("only some documents") && replies[1] == "2953", "{replies:?}");
+    assert!(replies[0].contains("Unknown index name") && replies[1] == "2953", "{replies:?}");
+    assert!(replies[0].contains("only some documents") && !replies[0].contains("repeat"));
 }
 
 #[test]

@@ -53,7 +53,10 @@ impl IndexDrop {
         while let Poll::Ready(answer) = self.session.poll_answer(cx) {
             match answer {
                 Ok(Reply::Error(error)) if self.step != DropStep::default() => {
-                    return Poll::Ready(Err(interrupted(&error.spelled())));
+                    // Do not advise a retry, because the name may now belong to another index.
+                    let reason =
+                        format!("FT.DROPINDEX deleted only some documents: {}", error.spelled());
+                    return Poll::Ready(Err(Error::unknown(reason)));
                 }
                 Ok(reply) => {
                     let Some(next) = DropStep::after(&reply) else { return Poll::Ready(Ok(reply)) };
