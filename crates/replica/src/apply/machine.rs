@@ -106,6 +106,8 @@ pub struct Machine {
     checkpoints: VecDeque<(Index, u64)>,
     pub(crate) writes: u64,
     pub(crate) entries: u64,
+    /// How many blocking commands have had a result, for the clients of any member.
+    pub(crate) blocking_results: u64,
     /// The bytes of the entries applied since this state was loaded.
     pub(crate) entry_bytes: u64,
     /// The work of the last entry, in records.
@@ -146,6 +148,7 @@ impl Machine {
             checkpoints: VecDeque::new(),
             writes: 0,
             entries: 0,
+            blocking_results: 0,
             entry_bytes: 0,
             last_records: 0,
             more_to_clean: false,
@@ -173,6 +176,7 @@ impl Machine {
             checkpoints: self.checkpoints.clone(),
             writes: self.writes,
             entries: self.entries,
+            blocking_results: self.blocking_results,
             entry_bytes: self.entry_bytes,
             last_records: self.last_records,
             more_to_clean: self.more_to_clean,
@@ -581,6 +585,7 @@ impl Machine {
         let call = (command.db, command.spec, parts.args(command));
         let waits_on = self.catalog.format() >= CARRIED_FORMAT
             && self.keyspace.is_wrong_type_without_supply(&reply, call)?;
+        self.blocking_results += u64::from(!is_nothing(&reply));
         Ok(if waits_on { Reply::NilArray } else { reply })
     }
 
@@ -595,9 +600,17 @@ impl Machine {
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // An idempotent request never blocks, because its stored reply is final.
-        Ok(if name.is_none() && waits(parts, part, &reply) {
-            Told::Waits { ticket: self.keyspace.last_revision(), part: bytes }
-        } else if changes_users(part) && reply != Reply::Nil {
+        if let Part::Command(command) = part
+            && command.spec.flags.has(Flags::BLOCKING)
+            && name.is_none()
+        {
+            if !is_nothing(&reply) {
+                self.blocking_results += 1;
+            } else if blocked_on(command.spec, parts.args(command)).is_some() {
+                return Ok(Told::Waits { ticket: self.keyspace.last_revision(), part: bytes });
+            }
+        }
+        Ok(if changes_users(part) && reply != Reply::Nil {
             Told::Everywhere(reply)
         } else {
             Told::Answer(Ok(reply))
@@ -638,16 +651,6 @@ impl Machine {
         if self.tried_on_loop != self.applied().next() && parts.read_ahead() {
             self.keyspace.expect(parts.upcoming());
         }
-    }
-}
-
-/// True for a blocking command outside of a transaction that has found nothing.
-fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
-    match part {
-        Part::Command(command) if command.spec.flags.has(Flags::BLOCKING) => {
-            is_nothing(reply) && blocked_on(command.spec, parts.args(command)).is_some()
-        }
-        _ => false,
     }
 }
 

@@ -10,6 +10,9 @@
 //! may wait or fail for a lagging member. Within those limits, the leader does not give up on a
 //! member that is slower than the writes: once a bulk load ends, the retained log is all that the
 //! member needs.
+//!
+//! The log is also retained for an unreachable member while job queues are in use. The member's
+//! clients may be waiting for elements that are already popped, and a snapshot has no replies.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,6 +56,8 @@ struct Member {
     needs_after: Index,
     /// When the member last made progress, had the whole log, or was away.
     moved_at: Mono,
+    /// When the member last responded without having stalled, or when this node became its leader.
+    present_at: Mono,
     /// It has begun to catch up, so the log is also kept while it is silent.
     is_catching_up: bool,
     /// The log should be kept for it, if there is space.
@@ -69,6 +74,10 @@ pub(crate) struct CatchingUp {
     findings: Option<(String, Mono)>,
     /// The members in the last findings. Only a change of these is logged.
     named: Vec<NodeId>,
+    /// The number of results of blocking commands on the last tick.
+    blocking_results: u64,
+    /// When that number last changed.
+    popped_at: Option<Mono>,
 }
 
 impl CatchingUp {
@@ -92,6 +101,11 @@ impl CatchingUp {
         sender: &mut SnapshotSender,
         durability: &Durability,
     ) {
+        let now = on.now();
+        let blocking_results = on.machine.blocking_results;
+        if std::mem::replace(&mut self.blocking_results, blocking_results) != blocking_results {
+            self.popped_at = Some(now);
+        }
         let mut all = on.group().map(Group::progress).unwrap_or_default();
         all.retain(|progress| progress.node != on.node);
         self.members.retain(|node, _| all.iter().any(|progress| progress.node == *node));
@@ -99,15 +113,21 @@ impl CatchingUp {
         let mut reasons = Vec::new();
         for progress in &all {
             let Some(group) = on.group() else { return };
-            let (node, now) = (progress.node, on.now());
+            let Progress { node, needs_after, .. } = *progress;
             let new =
-                || Member { needs_after: progress.needs_after, moved_at: now, ..Member::default() };
+                || Member { needs_after, moved_at: now, present_at: now, ..Member::default() };
             let member = self.members.entry(node).or_insert_with(new);
             member.note_lost_log(on, group, progress, sender);
             member.follow(on, group, progress, sender);
             reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
         }
-        let awaited = self.members.values().filter(|member| member.is_awaited);
+        let is_recent = |at: Mono| now.since(at) < STALLED_AFTER;
+        let may_miss_replies = |member: &Member| {
+            self.popped_at.is_some_and(is_recent)
+                && is_recent(member.present_at)
+                && on.group().is_some_and(|group| group.reaches_back_to(member.needs_after))
+        };
+        let awaited = self.members.values().filter(|it| it.is_awaited || may_miss_replies(it));
         let needed = awaited.map(|member| member.needs_after).chain(on.kept_for_split());
         on.disk_share.kept_after = needed.filter(|index| on.can_keep(*index)).min();
         if on.is_elected() {
@@ -175,6 +195,9 @@ impl Member {
         // The stall timeout of a member that was away starts when it is back.
         let is_there = active && on.is_reachable(node);
         let is_away = !is_there && !self.is_catching_up;
+        if self.is_awaited && is_there {
+            self.present_at = now;
+        }
         if has_moved || is_away || progress.matched == group.last().0 {
             self.moved_at = now;
         }

@@ -326,3 +326,40 @@ fn a_dead_node_takes_no_job_that_is_pushed_after_its_last_message_has_arrived() 
     sim.run_for(5 * SECOND);
     assert_eq!(sim.ask(leader, &["LRANGE", "q", "0", "-1"]).0, list(&["job"]));
 }
+
+/// Lets a node miss the commit of its `pop`, and then more writes than a log normally retains.
+/// Returns the reply, and the number of snapshots with which the node has caught up.
+fn pop_in_a_partition(engine: EngineKind, is_on_leader: bool, pop: &[&str]) -> (Frame, u64) {
+    let mut sim = Sim::of_three(3, engine, 0, |_, config| {
+        (config.entries_kept, config.snapshot_log_bytes) = (4, 128 * 1024);
+    });
+    let leader = sim.leader().unwrap();
+    let node = if is_on_leader { leader } else { leader % 3 + 1 };
+    let [other, _] = others(node);
+    sim.ask(leader, &["RPUSH", "q", "job"]);
+    others(node).iter().for_each(|from| sim.world.wire().cut(sim.host(*from), sim.host(node)));
+    let pop = sim.begin(node, &[pop]);
+    sim.run_for(SECOND / 10);
+    others(node).iter().for_each(|to| sim.cut_both_ways(node, *to));
+    sim.run_for(5 * SECOND);
+    assert_eq!(sim.ask(other, &["LLEN", "q"]).0, Frame::Int(0));
+    let value = "v".repeat(16 * 1024);
+    for _ in 0..100 {
+        assert_eq!(sim.ask(other, &["SET", "k", &value]).0, ok());
+        sim.run_for(SECOND / 6);
+    }
+    let (installed, applied) = (sim.status(node).snapshots_installed, sim.status(other).applied);
+    sim.world.wire().heal_all();
+    sim.until("the node has caught up", |sim| sim.status(node).applied >= applied);
+    (sim.answers(pop).remove(0).0, sim.status(node).snapshots_installed - installed)
+}
+
+#[test]
+fn a_node_that_is_partitioned_during_a_delivery_catches_up_without_skipping_the_reply() {
+    for (engine, is_on_leader) in [(EngineKind::Memory, false), (EngineKind::Disk, true)] {
+        let outcome = pop_in_a_partition(engine, is_on_leader, &["BLPOP", "q", "0"]);
+        assert_eq!(outcome, (list(&["q", "job"]), 0), "{engine:?}");
+        let (_, snapshots) = pop_in_a_partition(engine, is_on_leader, &["LPOP", "q"]);
+        assert_eq!(snapshots, 1, "{engine:?}: only blocking commands retain the log");
+    }
+}
