@@ -181,8 +181,11 @@ impl Replica {
         pipeline: &Pipeline,
         (kind, demand): (CommandKind, Demand),
         commands: usize,
-        encode: impl FnOnce(&mut Vec<u8>),
+        encode: impl Fn(&mut Vec<u8>),
     ) {
+        if pipeline.wants_copy(kind) {
+            self.save_copy(pipeline, (kind, demand), &encode);
+        }
         match pipeline.enter_with(kind, demand) {
             Turn::Go(waiter) => self.route(waiter, commands, encode),
             Turn::Hold(number) => {
@@ -198,6 +201,19 @@ impl Replica {
             }
         }
         self.wake();
+    }
+
+    /// Saves a worker's command, so that the command can be retried after an outage.
+    #[cold]
+    fn save_copy(
+        &self,
+        pipeline: &Pipeline,
+        kind_and_demand: (CommandKind, Demand),
+        encode: &dyn Fn(&mut Vec<u8>),
+    ) {
+        let mut part = Vec::new();
+        encode(&mut part);
+        pipeline.save(kind_and_demand, part, self.now());
     }
 
     /// Starts a session's held writes and the reads between them, as far as they are admitted.

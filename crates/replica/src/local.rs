@@ -233,6 +233,12 @@ impl Local {
         self.links.is_up(node, LinkKind::Bulk)
     }
 
+    /// Returns whether this node is the leader, or has both links to the leader.
+    pub fn is_connected_to_leader(&self) -> bool {
+        let is_connected = |leader| self.is_reachable(leader) && self.has_bulk_link(leader);
+        self.is_elected() || self.other_leader().is_some_and(is_connected)
+    }
+
     /// The error for a command that has found no leader in time.
     pub fn no_leader(&self) -> Error {
         let reason: Cow<'static, str> = if self.is_waiting() {
@@ -409,7 +415,8 @@ impl Local {
     /// True when no leader has been known for longer than a change of leaders takes.
     pub(crate) fn is_leaderless(&self) -> bool {
         let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
-        self.availability.leaderless_ticks >= ticks
+        // The count is reset only on the next tick after a leader has appeared.
+        self.availability.leaderless_ticks >= ticks && self.leader().is_none()
     }
 
     /// How long an unsent command may wait. During a change of leaders it waits for the next
@@ -443,9 +450,7 @@ impl Local {
 
     /// Returns whether this node can send commands to a leader, and can apply their entries.
     pub(crate) fn is_served(&self) -> bool {
-        let is_connected = |leader| self.is_reachable(leader) && self.has_bulk_link(leader);
-        let can_apply = !self.is_empty() && !self.lacks_space();
-        can_apply && (self.is_elected() || self.other_leader().is_some_and(is_connected))
+        !self.is_empty() && !self.lacks_space() && self.is_connected_to_leader()
     }
 
     /// Answers `waiter`, and remembers its session when held commands can go on.

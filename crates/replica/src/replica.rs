@@ -284,6 +284,7 @@ impl Replica {
     pub fn end(&mut self, reason: String, stopped: &Error, unknown: &Error) {
         self.give_up_trial();
         let on = &mut self.local;
+        self.tickets.workers.fail_all(stopped);
         self.admission.refuse_all(stopped);
         self.writes.fail_all(on, stopped, unknown);
         self.tickets.fail_all(on, stopped, unknown);

@@ -12,6 +12,7 @@ mod permits;
 mod pops;
 mod read_order;
 mod senders;
+mod workers;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -33,12 +34,14 @@ use self::pops::Pops;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
 use self::senders::Senders;
+use self::workers::Worker;
+pub(crate) use self::workers::Workers;
 use crate::admission::demand::Demand;
 use crate::admission::window::Permit;
 use crate::entry::Conditions;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct HeldCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
@@ -161,6 +164,7 @@ struct State {
     /// The tickets of its blocked commands.
     tickets: Vec<u64>,
     pops: Pops,
+    worker: Worker,
     /// The rights of its user, if it has one.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
@@ -214,7 +218,7 @@ impl Pipeline {
     #[inline]
     pub(crate) fn enter_with(&self, kind: CommandKind, demand: Demand) -> Turn {
         let mut state = self.0.borrow_mut();
-        let number = state.base + state.answers.len() as u64;
+        let number = state.next_number();
         state.answers.push_back(None);
         match state.held.is_empty().then(|| state.begin(kind, demand, number)).flatten() {
             Some(permit) => Turn::Go(Waiter::new(self, number, kind, Some(permit))),
@@ -247,6 +251,9 @@ impl Pipeline {
     pub(crate) fn release(&self, takes_reads: bool, views: &Views) -> Option<Released> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
+        if state.worker.is_paused() {
+            return None;
+        }
         let HeldCommand { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
         let permit = if fits && takes_reads && state.writes > 0 && !state.is_staging {
@@ -316,7 +323,8 @@ impl Pipeline {
     /// Its commands are those of `sender` from now on.
     pub fn act_as(&self, sender: Sender) {
         let state = &mut *self.0.borrow_mut();
-        state.senders.add(sender, state.base, state.base + state.answers.len() as u64);
+        state.worker.identify(&sender.actor);
+        state.senders.add(sender, state.base, state.next_number());
     }
 
     /// The client that submits the next command, if the session has named one.
@@ -382,6 +390,7 @@ impl Pipeline {
     /// Answers everything that is held.
     pub(crate) fn forget_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
+        state.worker.give_up();
         for held in std::mem::take(&mut state.held) {
             let at = usize::try_from(held.number - state.base).unwrap_or(usize::MAX);
             if let Some(slot) = state.answers.get_mut(at) {
@@ -405,12 +414,18 @@ impl Pipeline {
             if matches!(answer, Ok(_) | Err(Error::Unknown { .. })) {
                 state.last_effect = state.last_effect.max(number + 1);
             }
+            if state.pops.is_pop(number) {
+                state.pop_answered(&answer);
+            }
         } else if waiter.is_placed() {
             state.unplace(kind);
         } else {
             state.reads -= 1;
             state.held_back -= usize::from(waiter.is_held_back);
             state.read_order.forget(number);
+        }
+        if state.worker.has_saved() && state.hold_for_retry(waiter, &answer) {
+            return false;
         }
         let at = usize::try_from(number - state.base).unwrap_or(usize::MAX);
         let weighed = state.weigh(waiter, answer);
@@ -430,6 +445,11 @@ impl Pipeline {
 }
 
 impl State {
+    /// Returns the number that the session's next command will get.
+    fn next_number(&self) -> u64 {
+        self.base + self.answers.len() as u64
+    }
+
     /// Counts a large answer, or refuses it if there is no space. The answer to a write is never
     /// refused, because the write has happened.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {

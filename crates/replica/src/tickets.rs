@@ -30,6 +30,7 @@ mod tests;
 pub(crate) mod waiting;
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use quorate_api::Answer;
 use quorate_consensus::{Body, Committed, Index, NodeId};
@@ -40,7 +41,7 @@ use self::queue::Queue;
 use crate::apply::machine::is_nothing;
 use crate::frames::Frame;
 use crate::local::Local;
-use crate::session::Waiter;
+use crate::session::{Waiter, Workers};
 
 /// Both sides of the blocked commands: that of their clients, and that of the leader.
 #[derive(Debug, Default)]
@@ -49,6 +50,8 @@ pub(crate) struct Tickets {
     pub(crate) clients: Clients,
     /// On the leader: the blocked commands of all nodes.
     pub(crate) queue: Queue,
+    /// The clients of this node that are processing a popped element.
+    pub(crate) workers: Rc<Workers>,
 }
 
 impl Tickets {

@@ -28,6 +28,8 @@ impl Replica {
         }
         let unserved_ticks = on.availability.unserved_ticks.saturating_add(1);
         on.availability.unserved_ticks = if on.is_served() { 0 } else { unserved_ticks };
+        let resumed = self.tickets.workers.on_tick(on);
+        on.released.extend(resumed);
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);

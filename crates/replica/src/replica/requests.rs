@@ -194,6 +194,7 @@ impl Replica {
         self.clients += 1;
         let pipeline = self.open_session();
         pipeline.set_window(Rc::clone(&self.admission.window));
+        pipeline.set_workers(Rc::clone(&self.tickets.workers));
         pipeline
     }
 

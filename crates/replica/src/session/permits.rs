@@ -83,6 +83,9 @@ impl State {
         if self.reads > 0 || self.is_staging || self.has_too_many_replies() {
             return None;
         }
+        if self.worker.is_paused() {
+            return None;
+        }
         let mut leading = self.held.iter().take(TAKEN_ALONG_MAX + 1);
         let at = leading.position(|held| !held.kind.is_placeable())?;
         let wide = self.held.iter().take(at).filter(|held| held.kind.is_wide()).count();

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use quorate_api::delivery::{Presence, Recipient};
+use quorate_api::{Answer, Reply};
 
-use super::{Pipeline, Views, Waiter};
+use super::{Pipeline, State, Views, Waiter};
 use crate::admission::demand::Demand;
 
 #[derive(Debug, Default)]
@@ -17,6 +18,25 @@ pub(super) struct Pops {
     is_reclaiming: bool,
 }
 
+impl Pops {
+    #[inline]
+    pub(super) fn is_pop(&self, number: u64) -> bool {
+        self.number == Some(number)
+    }
+}
+
+impl State {
+    /// Begins a job if the session's pop has consumed something for its client.
+    #[inline(never)]
+    pub(super) fn pop_answered(&mut self, answer: &Answer) {
+        let is_empty =
+            matches!(answer, Err(_) | Ok(Reply::Nil | Reply::NilArray | Reply::Error(_)));
+        if !is_empty && !self.pops.is_reclaiming {
+            self.worker.begin_job();
+        }
+    }
+}
+
 impl Pipeline {
     /// Identifies the client of subsequent blocking commands.
     pub fn set_recipient(&self, recipient: Arc<dyn Recipient>) {
@@ -26,15 +46,16 @@ impl Pipeline {
     /// Marks the next command as a blocking pop, or as the return of an element.
     pub(crate) fn expect_pop(&self, is_return: bool) {
         let state = &mut *self.0.borrow_mut();
-        state.pops.number = Some(state.base + state.answers.len() as u64);
+        state.pops.number = Some(state.next_number());
         state.pops.is_reclaiming = is_return;
+        state.worker.end_job();
     }
 }
 
 impl Waiter {
     /// Returns whether an element could be lost if the command's outcome remained unknown.
     pub(crate) fn guards_element(&self) -> bool {
-        self.pipeline.0.borrow().pops.number == Some(self.number)
+        self.pipeline.0.borrow().pops.is_pop(self.number)
     }
 
     /// Checks whether the client is connected. Without a recipient, the session is the client.

@@ -215,7 +215,7 @@ pub(crate) struct Proposed {
     pub(crate) messages: Vec<Message>,
     pub(crate) bounds: Bounds,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for the blocking pops among them.
+    /// The writes have timed out, except for blocking pops and the writes of workers.
     pub(crate) has_timed_out: bool,
 }
 
@@ -262,8 +262,8 @@ pub(crate) struct Sent {
     pub(crate) term: Term,
     pub(crate) batch: Batch,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for the blocking pops among them. The batch is never sent
-    /// again, because the clients of the other writes have moved on.
+    /// The writes have timed out, except for blocking pops and the writes of workers. The batch is
+    /// never sent again, because the clients of the other writes have moved on.
     pub(crate) has_timed_out: bool,
 }
 

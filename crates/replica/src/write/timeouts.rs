@@ -1,5 +1,6 @@
 //! Fails the writes that have waited too long. A blocking pop outlasts the other writes of its
-//! batch, because an element that is popped after the pop has timed out would be lost.
+//! batch, because an element that is popped after the pop has timed out would be lost. So does the
+//! write of a worker, which would abandon its job after an error.
 
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ impl Writes {
         let mut late = Vec::new();
         for proposed in self.proposed.iter_mut().filter(|proposed| overdue(proposed.since)) {
             let batch = (&mut *proposed.waiters, &proposed.placed);
-            if keep_only_pops(on, batch, (proposed.since, &mut proposed.has_timed_out), &mut late) {
+            if keep_awaited(on, batch, (proposed.since, &mut proposed.has_timed_out), &mut late) {
                 continue;
             }
             // The entry keeps its place in the queue: it may still be applied.
@@ -61,7 +62,7 @@ impl Writes {
         let gone = self.take_sent(|sent| {
             let batch = (&mut *sent.batch.waiters, &sent.batch.placed);
             overdue(sent.since)
-                && !keep_only_pops(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
+                && !keep_awaited(on, batch, (sent.since, &mut sent.has_timed_out), &mut late)
         });
         late.extend(gone.into_iter().map(|(_, sent)| Lost::from(sent.batch)));
         let has_late = late.iter().any(|lost| !lost.waiters.is_empty());
@@ -82,24 +83,39 @@ impl Writes {
     }
 }
 
-/// Moves the waiters of an overdue batch to `late`, except for the pops whose outcome the node
-/// still awaits. Returns false, and moves nothing, if the batch contains no such pop.
-fn keep_only_pops(
+/// Moves the waiters of an overdue batch to `late`, except for the pops and the commands of workers
+/// whose outcome the node still awaits. Returns false, and moves nothing, if there are none.
+fn keep_awaited(
     on: &Local,
     (waiters, placed): (&mut [Waiter], &Option<Arc<Placed>>),
     (since, has_timed_out): (Mono, &mut bool),
     late: &mut Vec<Lost>,
 ) -> bool {
     let pops = waiters.iter().filter(|waiter| waiter.guards_element());
-    if pops.filter(|pop| awaits_outcome(on, pop, since)).count() == 0 {
+    let awaits_pops = pops.filter(|pop| awaits_outcome(on, pop, since)).count() > 0;
+    let awaits_workers = on.now().since(since) <= on.wait_max();
+    let is_awaited = |waiter: &Waiter| {
+        (awaits_pops && waiter.guards_element()) || (awaits_workers && waiter.is_for_worker())
+    };
+    if !waiters.iter().any(is_awaited) {
         return false;
     }
-    if !std::mem::replace(has_timed_out, true) {
-        let others = waiters.iter_mut().filter(|waiter| !waiter.guards_element());
-        let waiters =
-            others.map(|waiter| std::mem::replace(waiter, waiter.placeholder())).collect();
-        late.push(Lost { waiters, placed: placed.clone() });
+    // After the first timeout, the batch contains only awaited waiters and placeholders.
+    let is_first = !std::mem::replace(has_timed_out, true);
+    let has_expired = |waiter: &Waiter| !is_awaited(waiter) && (is_first || waiter.is_for_worker());
+    if !waiters.iter().any(has_expired) {
+        return true;
     }
+    let mut expired = Vec::new();
+    for waiter in waiters {
+        if has_expired(waiter) {
+            expired.push(std::mem::replace(waiter, waiter.placeholder()));
+        } else if waiter.is_placed() {
+            // Placed reads are matched to their commands by position.
+            expired.push(waiter.placeholder());
+        }
+    }
+    late.push(Lost { waiters: expired, placed: placed.clone() });
     true
 }
 

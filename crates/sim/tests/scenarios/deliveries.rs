@@ -2,6 +2,7 @@
 //! paused, pop through node deaths, partitions, outages and their own disconnections.
 
 mod directed;
+mod workers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,0 +1,289 @@
+//! Lets the commands of a worker that is processing a job wait out an outage
+//! (`docs/design/blocking-commands.md`).
+//!
+//! Without a leader, commands fail quickly so that their clients move to another node. A worker
+//! cannot move in the middle of a job: after an error, RQ and Celery abandon a job that has already
+//! left its queue. A *job* lasts from the reply of a blocking pop until the session's next blocking
+//! pop. Workers use further connections, so a job covers all sessions with the same user and host.
+//!
+//! Such a session saves a copy of each command, and has these states:
+//!
+//! | from | event | to |
+//! | --- | --- | --- |
+//! | running | a saved command fails as not applied because of an outage | paused |
+//! | paused | no command is in progress, and the replica has a leader | running, with a retry |
+//! | paused | a later command has succeeded, or may still take effect | running, with the error |
+//! | paused | 30 seconds pass, the client leaves, or the node stops | running, with the error |
+//!
+//! A paused session holds the failed commands and all later commands in their original order.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
+
+use quorate_api::audit::Actor;
+use quorate_api::{Answer, Consistency, Error};
+use quorate_env::Mono;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::{CommandKind, HeldCommand, Pipeline, State, Waiter};
+use crate::admission::demand::Demand;
+use crate::local::Local;
+
+/// The most commands that a session saves, and their total size. Further commands fail in an outage
+/// as usual.
+const SAVED_COMMANDS_MAX: usize = 64;
+const SAVED_BYTES_MAX: usize = 1024 * 1024;
+
+/// Identifies the user and the host of a Redis connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Application(u64);
+
+impl Application {
+    fn of(actor: &Actor) -> Option<Self> {
+        if actor.protocol != "resp" {
+            return None;
+        }
+        let host = actor.addr.rsplit_once(':').map_or(&*actor.addr, |(host, _port)| host);
+        let user = xxh3_64(actor.user.as_deref().unwrap_or_default());
+        Some(Self(xxh3_64_with_seed(host.as_bytes(), user)))
+    }
+}
+
+/// The state that all client sessions of a replica share.
+#[derive(Debug, Default)]
+pub(crate) struct Workers {
+    /// The number of jobs in progress, for each application that has any.
+    jobs: RefCell<BTreeMap<Application, usize>>,
+    paused: RefCell<Vec<Weak<RefCell<State>>>>,
+    /// The last tick on which the replica was not connected to a leader.
+    outage_at: Cell<Option<Mono>>,
+}
+
+impl Workers {
+    /// Ends the pauses that are over. Returns the sessions whose held commands must be continued.
+    pub(crate) fn on_tick(&self, on: &Local) -> Vec<Pipeline> {
+        let has_leader = on.is_connected_to_leader();
+        if !has_leader {
+            self.outage_at.set(Some(on.now()));
+        }
+        let mut resumed = Vec::new();
+        for pipeline in self.take_paused() {
+            let mut state = pipeline.0.borrow_mut();
+            let Some(pause) = &state.worker.pause else { continue };
+            let is_too_old = on.now().since(pause.submitted_at) > on.wait_max();
+            if is_too_old || on.is_ending() || state.is_abandoned || state.has_later_result() {
+                let error = pause.error.clone();
+                drop(state);
+                pipeline.forget_held(&error);
+            } else if has_leader && state.is_idle() {
+                state.worker.resume(on.now());
+                drop(state);
+                resumed.push(pipeline);
+            } else {
+                self.paused.borrow_mut().push(Rc::downgrade(&pipeline.0));
+            }
+        }
+        resumed
+    }
+
+    /// Fails the commands of all paused sessions, because the node has stopped.
+    pub(crate) fn fail_all(&self, error: &Error) {
+        self.outage_at.set(None);
+        for pipeline in self.take_paused() {
+            pipeline.forget_held(error);
+        }
+    }
+
+    fn take_paused(&self) -> Vec<Pipeline> {
+        self.paused.take().iter().filter_map(Weak::upgrade).map(Pipeline).collect()
+    }
+
+    /// Returns whether `error` is probably due to an outage since `started_at`, and permits a retry.
+    fn is_outage(&self, error: &Error, started_at: Mono) -> bool {
+        let has_other_cause =
+            error.is_suspect() || error.is_moved() || error.is_busy() || error.is_disk_full();
+        matches!(error, Error::NotApplied { .. })
+            && !has_other_cause
+            && self.outage_at.get().is_some_and(|at| at >= started_at)
+    }
+}
+
+/// Counts as a job in progress until it is dropped.
+#[derive(Debug)]
+struct Job {
+    workers: Rc<Workers>,
+    application: Application,
+}
+
+impl Job {
+    fn begin(workers: &Rc<Workers>, application: Application) -> Self {
+        *workers.jobs.borrow_mut().entry(application).or_default() += 1;
+        Self { workers: Rc::clone(workers), application }
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        let mut jobs = self.workers.jobs.borrow_mut();
+        match jobs.get_mut(&self.application) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(jobs.remove(&self.application)),
+        }
+    }
+}
+
+/// The copy of an unanswered command.
+#[derive(Debug)]
+struct Saved {
+    command: HeldCommand,
+    submitted_at: Mono,
+    /// When the latest try began. Only an outage after this time can explain an error.
+    started_at: Mono,
+}
+
+/// Describes the oldest command that a paused session is going to retry.
+#[derive(Debug)]
+struct Pause {
+    error: Error,
+    submitted_at: Mono,
+}
+
+/// A session's part of the worker state.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    /// `None` for the node's own sessions.
+    workers: Option<Rc<Workers>>,
+    application: Option<Application>,
+    job: Option<Job>,
+    /// In the order of the commands' numbers.
+    saved: VecDeque<Saved>,
+    pause: Option<Pause>,
+}
+
+impl Worker {
+    pub(super) fn identify(&mut self, actor: &Actor) {
+        self.application = Application::of(actor);
+    }
+
+    pub(super) fn begin_job(&mut self) {
+        if let (Some(workers), Some(application)) = (&self.workers, self.application) {
+            self.job = Some(Job::begin(workers, application));
+        }
+    }
+
+    pub(super) fn end_job(&mut self) {
+        self.job = None;
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    #[inline]
+    pub(super) fn has_saved(&self) -> bool {
+        !self.saved.is_empty()
+    }
+
+    /// Ends a pause without a retry. No command that the session has submitted so far is retried.
+    pub(super) fn give_up(&mut self) {
+        self.pause = None;
+        self.saved.clear();
+    }
+
+    fn resume(&mut self, now: Mono) {
+        self.pause = None;
+        for saved in &mut self.saved {
+            saved.started_at = now;
+        }
+    }
+
+    #[inline]
+    fn has_job_in_application(&self) -> bool {
+        let (Some(workers), Some(application)) = (&self.workers, &self.application) else {
+            return false;
+        };
+        workers.jobs.borrow().contains_key(application)
+    }
+
+    fn position(&self, number: u64) -> Option<usize> {
+        self.saved.binary_search_by_key(&number, |saved| saved.command.number).ok()
+    }
+}
+
+impl State {
+    /// Holds the command of `waiter` again if an outage has caused `answer`, and returns whether it
+    /// has done so. Otherwise `answer` is final, and the command's copy is dropped.
+    #[inline(never)]
+    pub(super) fn hold_for_retry(&mut self, waiter: &Waiter, answer: &Answer) -> bool {
+        let number = waiter.number;
+        let Some(at) = self.worker.position(number) else { return false };
+        let Worker { workers, saved, pause, .. } = &mut self.worker;
+        let (workers, copy, error) = match (workers, saved.get(at), answer) {
+            (Some(workers), Some(copy), Err(error))
+                if workers.is_outage(error, copy.started_at) =>
+            {
+                (workers, copy, error)
+            }
+            _ => {
+                saved.remove(at);
+                return false;
+            }
+        };
+        if pause.is_none() {
+            workers.paused.borrow_mut().push(Rc::downgrade(&waiter.pipeline.0));
+        }
+        let place = self.held.partition_point(|held| held.number < number);
+        if place == 0 || pause.is_none() {
+            *pause = Some(Pause { error: error.clone(), submitted_at: copy.submitted_at });
+        }
+        self.held.insert(place, copy.command.clone());
+        true
+    }
+
+    /// Returns whether a command after the first held command has a result. A retry would then
+    /// execute the session's commands out of order.
+    fn has_later_result(&self) -> bool {
+        let Some(first) = self.held.front() else { return false };
+        let before = usize::try_from(first.number - self.base).unwrap_or(usize::MAX);
+        let mut later = self.answers.iter().skip(before).flatten();
+        later.any(|(answer, _)| !matches!(answer, Err(Error::NotApplied { .. })))
+    }
+}
+
+impl Pipeline {
+    /// Lets the session's commands wait out an outage while its application has a job in progress.
+    pub(crate) fn set_workers(&self, workers: Rc<Workers>) {
+        self.0.borrow_mut().worker.workers = Some(workers);
+    }
+
+    /// Returns whether the session's next command should be passed to [`Pipeline::save`].
+    #[inline]
+    pub(crate) fn wants_copy(&self, kind: CommandKind) -> bool {
+        let state = self.0.borrow();
+        state.worker.has_job_in_application()
+            && state.worker.saved.len() < SAVED_COMMANDS_MAX
+            // A pop has its own timeouts, and a stale read needs no leader.
+            && !state.pops.is_pop(state.next_number())
+            && !matches!(kind, CommandKind::Staged | CommandKind::Read(Consistency::Stale { .. }, _))
+    }
+
+    /// Saves a copy of the session's next command, unless the copies would become too large.
+    pub(crate) fn save(&self, (kind, demand): (CommandKind, Demand), part: Vec<u8>, now: Mono) {
+        let state = &mut *self.0.borrow_mut();
+        let bytes: usize = state.worker.saved.iter().map(|saved| saved.command.part.len()).sum();
+        if bytes + part.len() > SAVED_BYTES_MAX {
+            return;
+        }
+        let number = state.next_number();
+        let command = HeldCommand { number, kind, part, demand };
+        state.worker.saved.push_back(Saved { command, submitted_at: now, started_at: now });
+    }
+}
+
+impl Waiter {
+    /// Returns whether this is a worker's command, which must not time out during an outage.
+    pub(crate) fn is_for_worker(&self) -> bool {
+        self.pipeline.0.borrow().worker.position(self.number).is_some()
+    }
+}

@@ -1,0 +1,141 @@
+//! Tests that the commands of a worker with a job wait out an outage, whereas the commands of other
+//! clients fail quickly.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_env::Env;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Pause;
+
+use super::{SECOND, others, stall_majority, start};
+use crate::queues::Connection;
+use crate::random::check_seeds;
+use crate::sim::{Sim, is_not_applied};
+
+/// The progress of a job, which increments a counter and reads it back.
+#[derive(Default)]
+struct Job {
+    increments: Cell<i64>,
+    /// The first reply that was not the expected reply.
+    failure: RefCell<Option<String>>,
+}
+
+impl Job {
+    /// Pipelines one to three rounds of an increment and a read.
+    async fn step(&self, env: &Env, connection: &mut Connection) -> Result<(), String> {
+        let rounds = 1 + env.rng.below(3);
+        for _ in 0..rounds {
+            connection.send(&["INCR", "{q}counter"]).await;
+            connection.send(&["GET", "{q}counter"]).await;
+        }
+        for _ in 0..rounds {
+            let expected = self.increments.get() + 1;
+            match (connection.hear().await, connection.hear().await) {
+                (Some(Frame::Int(written)), Some(Frame::Bulk(read)))
+                    if written == expected && read == expected.to_string() => {}
+                replies => return Err(format!("{replies:?} instead of {expected}")),
+            }
+            self.increments.set(expected);
+        }
+        Ok(())
+    }
+}
+
+/// Starts a worker that pops a job, and processes the job on other connections, as RQ does.
+fn start_job(sim: &mut Sim, node: u64) -> Rc<Job> {
+    sim.ask(node, &["RPUSH", "q", "job"]);
+    let job = Rc::new(Job::default());
+    let running = Rc::clone(&job);
+    start(sim, node, |env, addr| async move {
+        let mut popping = Connection::open(&env, &addr).await;
+        assert!(matches!(popping.ask(&["BLPOP", "q", "0"]).await, Some(Frame::Array(_))));
+        let mut connection = Connection::open(&env, &addr).await;
+        loop {
+            if let Err(failure) = running.step(&env, &mut connection).await {
+                running.failure.replace(Some(failure));
+                return;
+            }
+            env.clock.sleep(Duration::from_micros(env.rng.below(10_000))).await;
+            if env.rng.below(8) == 0 {
+                connection = Connection::open(&env, &addr).await;
+            }
+        }
+    });
+    sim.until("the job has begun", |_| job.increments.get() > 0);
+    job
+}
+
+fn cut_off(sim: &Sim, node: u64) {
+    others(node).iter().for_each(|other| sim.cut_both_ways(node, *other));
+}
+
+#[test]
+fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
+    check_seeds("deliveries::workers::a_job_sees", 8, |seed| {
+        let (is_on_leader, is_partition) = (seed & 1 == 0, seed & 2 == 0);
+        let (engine, shards) =
+            if seed & 4 == 0 { (EngineKind::Memory, 0) } else { (EngineKind::Disk, 2) };
+        let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
+        sim.look_at("q");
+        let leader = sim.leader().unwrap();
+        let node = if is_on_leader { leader } else { leader % 3 + 1 };
+        let job = start_job(&mut sim, node);
+        for outage in [6 * SECOND, SECOND, 25 * SECOND] {
+            if is_partition {
+                cut_off(&sim, node);
+            } else {
+                for other in others(node) {
+                    sim.world.pause(sim.host(other), outage, Pause::Process);
+                }
+            }
+            sim.run_for(outage);
+            sim.world.wire().heal_all();
+            let before = job.increments.get();
+            sim.until("the job continues", |_| {
+                job.increments.get() > before + 10 || job.failure.borrow().is_some()
+            });
+            if let Some(failure) = job.failure.take() {
+                return Err(format!("in an outage of {outage:?}: {failure}"));
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn another_host_fails_quickly_beside_a_job_and_the_job_fails_after_30_seconds() {
+    let mut sim = Sim::new(1, 3);
+    let leader = sim.leader().unwrap();
+    let job = start_job(&mut sim, leader);
+    stall_majority(&mut sim, 60 * SECOND);
+    for command in [&["SET", "k", "v"][..], &["GET", "k"]] {
+        let (reply, took) = sim.ask(leader, command);
+        assert!(matches!(reply, Frame::Error(_)) && took < 4 * SECOND, "{reply:?} after {took:?}");
+    }
+    sim.run_for(24 * SECOND);
+    assert_eq!(*job.failure.borrow(), None);
+    sim.run_for(8 * SECOND);
+    assert!(job.failure.borrow().is_some());
+}
+
+#[test]
+fn the_host_of_a_worker_that_has_asked_for_its_next_job_fails_quickly() {
+    let mut sim = Sim::new(2, 3);
+    sim.ask(1, &["RPUSH", "q", "job"]);
+    let reply = Rc::new(RefCell::new(None));
+    let received = Rc::clone(&reply);
+    start(&mut sim, 1, |env, addr| async move {
+        let mut connection = Connection::open(&env, &addr).await;
+        assert!(matches!(connection.ask(&["BLPOP", "q", "0"]).await, Some(Frame::Array(_))));
+        assert_eq!(connection.ask(&["BLPOP", "q", "0.1"]).await, Some(Frame::Nil));
+        env.clock.sleep(2 * SECOND).await;
+        received.replace(connection.ask(&["GET", "k"]).await);
+    });
+    sim.run_for(SECOND);
+    cut_off(&sim, 1);
+    sim.run_for(4 * SECOND);
+    assert!(reply.borrow().as_ref().is_some_and(is_not_applied), "{reply:?}");
+}
