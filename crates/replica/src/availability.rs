@@ -28,6 +28,10 @@ pub(crate) struct Availability {
     pub(crate) leaderless_ticks: u32,
     /// Ticks since this node could last send commands to a leader and apply their entries.
     pub(crate) unserved_ticks: u32,
+    /// A majority is reachable, but its disks are too slow to complete an election.
+    pub(crate) are_disks_stalled: bool,
+    /// Ticks of the current outage in which stalled disks explained the missing leader.
+    stalled_ticks: u32,
     /// Why this node asks for no votes, although it reaches a majority.
     held_back: Option<HeldBack>,
 }
@@ -51,6 +55,25 @@ impl Availability {
         } else {
             self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
         }
+    }
+
+    /// Counts a tick in which this node is or is not served by a leader. An election that only waits
+    /// for stalled disks is no outage for up to `stalled_ticks_max`, because clients would fare no
+    /// better on another node.
+    pub(crate) fn count_tick(&mut self, is_served: bool, stalled_ticks_max: u32) {
+        if is_served {
+            (self.unserved_ticks, self.stalled_ticks) = (0, 0);
+        } else if self.are_disks_stalled && self.stalled_ticks < stalled_ticks_max {
+            self.stalled_ticks += 1;
+            (self.unserved_ticks, self.leaderless_ticks) = (0, 0);
+        } else {
+            self.unserved_ticks = self.unserved_ticks.saturating_add(1);
+        }
+    }
+
+    /// Returns whether stalled disks explained the missing leader on the last tick.
+    pub(crate) fn awaits_disks(&self) -> bool {
+        self.stalled_ticks > 0 && self.unserved_ticks == 0
     }
 
     /// If no leader is known: why a member has recently refused this node, or why it asks for no

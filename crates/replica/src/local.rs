@@ -179,6 +179,11 @@ impl Local {
         self.availability.closed_to_clients.as_deref()
     }
 
+    /// True while there is no leader only because the disks of the majority are stalled.
+    pub fn election_awaits_disks(&self) -> bool {
+        self.availability.awaits_disks()
+    }
+
     /// True while another entry is wanted that confirms removals of members.
     pub fn wants_confirmation(&self) -> bool {
         self.leavers.asked_again

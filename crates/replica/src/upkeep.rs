@@ -26,8 +26,8 @@ impl Replica {
             let is_another = |node| node != on.node && is_linked(node);
             self.is_needed_for_quorum = !group.configuration().has_quorum(is_another);
         }
-        let unserved_ticks = on.availability.unserved_ticks.saturating_add(1);
-        on.availability.unserved_ticks = if on.is_served() { 0 } else { unserved_ticks };
+        let wait_ticks = on.wait_max().as_micros() / on.settings.pace.tick.as_micros().max(1);
+        on.availability.count_tick(on.is_served(), wait_ticks.try_into().unwrap_or(u32::MAX));
         let resumed = self.tickets.workers.on_tick(on);
         on.released.extend(resumed);
         let ran = self.scripts.on_tick(on, writes);

@@ -105,6 +105,19 @@ fn fastest_voter(replica: &Replica, gossip: &Gossip) -> Option<Duration> {
     others.map(|node| gossip.disk_delay(node)).min()
 }
 
+/// Returns whether this node reaches a majority, but every such majority includes a voter whose
+/// disk has recently stalled. A vote must be durable, so an election then waits for those disks.
+fn is_majority_stalled(replica: &Replica, gossip: &Gossip, own_delay: Duration) -> bool {
+    let Some(group) = replica.group() else { return false };
+    let delay = |node| if node == replica.node() { own_delay } else { gossip.disk_delay(node) };
+    let can_vote = |node| {
+        (node == replica.node() || replica.is_reachable(node)) && delay(node) < RECENTLY_FULL
+    };
+    let configuration = group.configuration();
+    configuration.has_quorum(can_vote)
+        && !configuration.has_quorum(|node| can_vote(node) && delay(node) < SLOW)
+}
+
 impl DiskWatch {
     /// Describes the problem if this node's disk is slow or full, or was in the last few seconds.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
@@ -147,6 +160,9 @@ impl DiskWatch {
         let delay = disk_delay(replica);
         self.worst.record(delay.min(RECENTLY_FULL), now);
         self.degradation.record(replica.last_log_write(), || fastest_voter(replica, gossip), now);
+        let lacks_leader = !replica.is_connected_to_leader();
+        let is_stalled = lacks_leader && is_majority_stalled(replica, gossip, self.worst.get());
+        replica.set_disks_stalled(is_stalled);
         let is_urgent = delay >= SLOW;
         if std::mem::replace(&mut self.was_urgent, is_urgent) != is_urgent {
             // Report immediately even if the disk is already degraded, because the leader tracks

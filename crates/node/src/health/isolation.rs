@@ -82,6 +82,9 @@ impl Isolation {
         gossip_interval: &GossipInterval,
     ) {
         self.ticks = self.ticks.wrapping_add(1);
+        if replica.election_awaits_disks() && !self.is_cut_off {
+            self.ticks = 0;
+        }
         self.observe(replica);
         if self.is_cut_off {
             self.catching_up.doubt_itself();

@@ -116,6 +116,11 @@ impl Replica {
         self.local.disk_share.full_members = full_disks;
     }
 
+    /// Sets whether a majority is reachable, but would have to wait for its disks in an election.
+    pub fn set_disks_stalled(&mut self, are_stalled: bool) {
+        self.local.availability.are_disks_stalled = are_stalled;
+    }
+
     /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.
     pub fn set_busy_reply_threshold(&mut self, threshold: Duration) {
         self.local.settings.busy_reply_threshold = threshold;

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use quorate_engine::EngineKind;
+use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::sim::{LONG, Sim, ok};
+use crate::sim::{Asked, LONG, Sim, ok};
 
 /// Jobs on lanes take this many times as long as usual.
 const SLOW: u32 = 4_000;
@@ -40,6 +41,35 @@ fn leadership_leaves_a_slow_disk_and_does_not_come_back_while_it_is_slow() {
             keep_writing(&mut sim, other, 1);
             sim.run_for(Duration::from_millis(200));
             assert_ne!(sim.leader(), Some(leader), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_disk_stall_during_an_election_delays_commands_and_fails_none() {
+    const STALL: Duration = Duration::from_secs(5);
+    for (seed, stalled_disks) in [(1, 1), (2, 2), (3, 1), (4, 2)] {
+        let mut sim = Sim::new(seed, 3);
+        let leader = sim.leader().unwrap();
+        let survivors = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        for node in &survivors[..stalled_disks] {
+            sim.world.disk(sim.host(*node)).set_latency(STALL);
+        }
+        sim.stop(leader, Kill::Process);
+        let mut asked = Vec::new();
+        for _ in 0..8 {
+            sim.run_for(STALL / 10);
+            asked.extend(
+                survivors.map(|node| sim.begin(node, &[&["SET", "k", "v"], &["GET", "k"]])),
+            );
+        }
+        assert!(!asked.iter().any(Asked::is_answered), "seed {seed}");
+        for node in survivors {
+            sim.world.disk(sim.host(node)).set_latency(Duration::ZERO);
+        }
+        for asked in asked {
+            let replies = Vec::from_iter(sim.answers(asked).into_iter().map(|(reply, _)| reply));
+            assert_eq!(replies, [ok(), Frame::Bulk("v".to_owned())], "seed {seed}");
         }
     }
 }
