@@ -114,8 +114,9 @@ fn is_majority_stalled(replica: &Replica, gossip: &Gossip, own_delay: Duration) 
         (node == replica.node() || replica.is_reachable(node)) && delay(node) < RECENTLY_FULL
     };
     let configuration = group.configuration();
+    // A disk that is only degraded reports exactly `SLOW`.
     configuration.has_quorum(can_vote)
-        && !configuration.has_quorum(|node| can_vote(node) && delay(node) < SLOW)
+        && !configuration.has_quorum(|node| can_vote(node) && delay(node) <= SLOW)
 }
 
 impl DiskWatch {
