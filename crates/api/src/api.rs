@@ -141,6 +141,12 @@ pub trait Session {
     /// popped for the client after it has disconnected.
     #[doc(hidden)]
     fn set_recipient(&mut self, _recipient: Arc<dyn Recipient>) {}
+    /// Returns whether the session's commands wait out an outage, because a connection of the same
+    /// user and host is processing a job.
+    #[doc(hidden)]
+    fn is_for_worker(&self) -> bool {
+        false
+    }
     /// Tells a router's session that its client has used another router in the meantime, and may
     /// have seen newer data than this session has.
     #[doc(hidden)]

@@ -400,6 +400,10 @@ impl Session for Early {
         self.session.as_ref().is_some_and(|session| session.may_be_served())
     }
 
+    fn is_for_worker(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_for_worker())
+    }
+
     fn resume(&mut self) {
         if let Some(session) = &mut self.session {
             session.resume();

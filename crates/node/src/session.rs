@@ -107,6 +107,10 @@ impl Session for NodeSession {
         self.driver.borrow().replica.may_be_served(&self.pipeline)
     }
 
+    fn is_for_worker(&self) -> bool {
+        self.pipeline.is_for_worker()
+    }
+
     fn set_recipient(&mut self, recipient: Arc<dyn Recipient>) {
         self.pipeline.set_recipient(recipient);
     }

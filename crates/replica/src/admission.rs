@@ -66,7 +66,7 @@ impl Admission {
     pub(crate) fn refuse_all(&mut self, error: &Error) {
         for pipeline in self.turns.take_all() {
             pipeline.leave_queue();
-            pipeline.forget_held(error);
+            pipeline.refuse_held(error);
         }
         self.window.set_contended(false);
     }

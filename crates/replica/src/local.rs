@@ -448,6 +448,11 @@ impl Local {
         }
     }
 
+    /// How long this node has been unable to send commands to a leader or to apply their entries.
+    pub(crate) fn unserved_for(&self) -> Duration {
+        self.settings.pace.tick.saturating_mul(self.availability.unserved_ticks)
+    }
+
     /// The longest time for which a started command waits: 30 seconds by default.
     pub(crate) fn wait_max(&self) -> Duration {
         self.settings.patience.saturating_mul(WAIT_MAX_TIMES)

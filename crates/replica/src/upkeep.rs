@@ -33,8 +33,10 @@ impl Replica {
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
-        // Otherwise the waiting writes would time out one window at a time.
-        if writes.expire(on, self.scripts.is_trying()) && !self.admission.is_idle() {
+        // Otherwise the waiting writes would time out one window at a time, or wait behind the
+        // writes of workers, which outlast an outage.
+        let has_expired = writes.expire(on, self.scripts.is_trying());
+        if !self.admission.is_idle() && (has_expired || on.unserved_for() > on.settings.patience) {
             self.admission.refuse_all(&unsent_error(on));
         }
         self.admission.on_tick(on);

@@ -125,6 +125,10 @@ impl Session for AuditedSession {
         self.node.may_be_served()
     }
 
+    fn is_for_worker(&self) -> bool {
+        self.node.is_for_worker()
+    }
+
     fn resume(&mut self) {
         self.node.resume();
     }

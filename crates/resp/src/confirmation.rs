@@ -26,6 +26,10 @@ use crate::words::is;
 
 /// The pause after a barrier has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long the login of a worker with a job waits for an outage to end, and the shortest time
+/// between its barriers.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(30);
+const WORKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {
     /// Logs the connection in as `who`, until the node knows whether `proof` is still valid.
@@ -35,8 +39,10 @@ impl Session {
             Who::Implied => self.server.password.is_none(),
             Who::Known(_) => false,
         };
-        self.unconfirmed =
-            (!is_final).then(|| Box::new(Unconfirmed { proof, barrier: Barrier::Wanted }));
+        self.unconfirmed = (!is_final).then(|| {
+            let since = self.server.env.clock.now();
+            Box::new(Unconfirmed { proof, since, barrier: Barrier::Wanted })
+        });
         self.speak_for(who);
     }
 
@@ -122,6 +128,20 @@ impl Session {
         }
         let Barrier::Running(barrier) = &mut login.barrier else { return false };
         let Poll::Ready(result) = barrier.as_mut().poll(cx) else { return false };
+        if matches!(result, Err(Error::NotApplied { .. }))
+            && now.since(login.since) < WORKER_TIMEOUT
+            && self.node.is_for_worker()
+        {
+            let pause = self.server.env.clock.sleep(WORKER_RETRY_PAUSE);
+            let barrier = self.server.api().catch_up();
+            login.barrier = Barrier::Running(Box::pin(async move {
+                pause.await;
+                barrier.await
+            }));
+            // The new barrier has not registered a waker yet.
+            cx.waker().wake_by_ref();
+            return false;
+        }
         if matches!(self.blocked, Blocked::Confirmation) {
             self.blocked = Blocked::No;
         }

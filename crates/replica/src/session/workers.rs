@@ -142,7 +142,7 @@ struct Saved {
     started_at: Mono,
 }
 
-/// Describes the oldest command that a paused session is going to retry.
+/// Describes the command whose failure has paused a session.
 #[derive(Debug)]
 struct Pause {
     error: Error,
@@ -206,6 +206,21 @@ impl Worker {
         workers.jobs.borrow().contains_key(application)
     }
 
+    /// Pauses the session if an outage has failed the saved command `number` with `error`, and
+    /// returns whether the command is going to be retried.
+    fn pause_at(&mut self, number: u64, error: &Error, pipeline: &Pipeline) -> bool {
+        let saved = self.position(number).and_then(|at| self.saved.get(at));
+        let (Some(workers), Some(saved)) = (&self.workers, saved) else { return false };
+        if !workers.is_outage(error, saved.started_at) {
+            return false;
+        }
+        if self.pause.is_none() {
+            workers.paused.borrow_mut().push(Rc::downgrade(&pipeline.0));
+            self.pause = Some(Pause { error: error.clone(), submitted_at: saved.submitted_at });
+        }
+        true
+    }
+
     fn position(&self, number: u64) -> Option<usize> {
         self.saved.binary_search_by_key(&number, |saved| saved.command.number).ok()
     }
@@ -218,26 +233,14 @@ impl State {
     pub(super) fn hold_for_retry(&mut self, waiter: &Waiter, answer: &Answer) -> bool {
         let number = waiter.number;
         let Some(at) = self.worker.position(number) else { return false };
-        let Worker { workers, saved, pause, .. } = &mut self.worker;
-        let (workers, copy, error) = match (workers, saved.get(at), answer) {
-            (Some(workers), Some(copy), Err(error))
-                if workers.is_outage(error, copy.started_at) =>
-            {
-                (workers, copy, error)
-            }
-            _ => {
-                saved.remove(at);
-                return false;
-            }
-        };
-        if pause.is_none() {
-            workers.paused.borrow_mut().push(Rc::downgrade(&waiter.pipeline.0));
+        let pauses = |error| self.worker.pause_at(number, error, &waiter.pipeline);
+        if !answer.as_ref().err().is_some_and(pauses) {
+            self.worker.saved.remove(at);
+            return false;
         }
+        let saved = self.worker.saved.get(at).expect("the position was just found");
         let place = self.held.partition_point(|held| held.number < number);
-        if place == 0 || pause.is_none() {
-            *pause = Some(Pause { error: error.clone(), submitted_at: copy.submitted_at });
-        }
-        self.held.insert(place, copy.command.clone());
+        self.held.insert(place, saved.command.clone());
         true
     }
 
@@ -255,6 +258,22 @@ impl Pipeline {
     /// Lets the session's commands wait out an outage while its application has a job in progress.
     pub(crate) fn set_workers(&self, workers: Rc<Workers>) {
         self.0.borrow_mut().worker.workers = Some(workers);
+    }
+
+    /// Implements [`quorate_api::Session::is_for_worker`].
+    pub fn is_for_worker(&self) -> bool {
+        self.0.borrow().worker.has_job_in_application()
+    }
+
+    /// Fails the held commands with `error`, or pauses the session if they belong to a worker and
+    /// an outage has caused the error.
+    pub(crate) fn refuse_held(&self, error: &Error) {
+        let mut state = self.0.borrow_mut();
+        let first = state.held.front().map(|held| held.number);
+        if !first.is_some_and(|number| state.worker.pause_at(number, error, self)) {
+            drop(state);
+            self.forget_held(error);
+        }
     }
 
     /// Returns whether the session's next command should be passed to [`Pipeline::save`].

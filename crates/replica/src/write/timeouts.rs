@@ -100,9 +100,9 @@ fn keep_awaited(
     if !waiters.iter().any(is_awaited) {
         return false;
     }
-    // After the first timeout, the batch contains only awaited waiters and placeholders.
+    // After the first timeout, the batch also contains placeholders, which are abandoned.
     let is_first = !std::mem::replace(has_timed_out, true);
-    let has_expired = |waiter: &Waiter| !is_awaited(waiter) && (is_first || waiter.is_for_worker());
+    let has_expired = |waiter: &Waiter| !is_awaited(waiter) && (is_first || !waiter.is_abandoned());
     if !waiters.iter().any(has_expired) {
         return true;
     }

@@ -242,10 +242,10 @@ impl Writes {
             // never completed is always suspected.
             let may_have_crashed = !on.links.is_up(sent.leader, LinkKind::Control)
                 || sent.batch.waiters.iter().any(Waiter::is_unmeasured);
-            if sent.has_timed_out {
-                timed_out.push(sent.batch);
-            } else if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
+            if self.fell_silent_over(on, &sent) && sent.batch.may_harm(may_have_crashed) {
                 suspects.push(sent.batch);
+            } else if sent.has_timed_out {
+                timed_out.push(sent.batch);
             } else {
                 self.put_back(sent.batch, number);
             }

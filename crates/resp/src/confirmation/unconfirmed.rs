@@ -8,6 +8,8 @@ use quorate_env::Mono;
 /// A login that the node has checked only against its own state.
 pub(crate) struct Unconfirmed {
     pub(super) proof: Proof,
+    /// When the client logged in.
+    pub(super) since: Mono,
     pub(super) barrier: Barrier,
 }
 

@@ -326,6 +326,10 @@ impl Session for RoutedSession {
         }
     }
 
+    fn is_for_worker(&self) -> bool {
+        self.direct.as_ref().is_some_and(|root| root.is_for_worker())
+    }
+
     fn resume(&mut self) {
         self.pass_to_router();
         self.with(|client, _| client.sessions.assume_lag());

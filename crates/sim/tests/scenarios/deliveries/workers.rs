@@ -13,7 +13,7 @@ use quorate_sim::world::Pause;
 use super::{SECOND, others, stall_majority, start};
 use crate::queues::Connection;
 use crate::random::check_seeds;
-use crate::sim::{Sim, is_not_applied};
+use crate::sim::{Sim, is_not_applied, ok};
 
 /// The progress of a job, which increments a counter and reads it back.
 #[derive(Default)]
@@ -138,4 +138,35 @@ fn the_host_of_a_worker_that_has_asked_for_its_next_job_fails_quickly() {
     cut_off(&sim, 1);
     sim.run_for(4 * SECOND);
     assert!(reply.borrow().as_ref().is_some_and(is_not_applied), "{reply:?}");
+}
+
+#[test]
+fn a_connection_that_logs_in_during_an_outage_waits_if_its_user_and_host_have_a_job() {
+    let mut sim = Sim::new(3, 3);
+    let leader = sim.leader().unwrap();
+    for user in ["worker", "web"] {
+        sim.ask(leader, &["ACL", "SETUSER", user, "on", ">secret", "~*", "+@all"]);
+    }
+    sim.ask(leader, &["RPUSH", "q", "job"]);
+    let replies = Rc::new(RefCell::new(Vec::new()));
+    let received = Rc::clone(&replies);
+    start(&mut sim, leader, |env, addr| async move {
+        let log_in = async |user| {
+            let mut connection = Connection::open(&env, &addr).await;
+            assert_eq!(connection.ask(&["AUTH", user, "secret"]).await, Some(ok()));
+            connection
+        };
+        let mut popping = log_in("worker").await;
+        assert!(matches!(popping.ask(&["BLPOP", "q", "0"]).await, Some(Frame::Array(_))));
+        env.clock.sleep(2 * SECOND).await;
+        for user in ["web", "worker"] {
+            let reply = log_in(user).await.ask(&["SET", "k", "v"]).await;
+            received.borrow_mut().extend(reply);
+        }
+    });
+    sim.run_for(SECOND);
+    stall_majority(&mut sim, 12 * SECOND);
+    sim.until("both have a reply", |_| replies.borrow().len() == 2);
+    let replies = replies.take();
+    assert!(is_not_applied(&replies[0]) && replies[1] == ok(), "{replies:?}");
 }
