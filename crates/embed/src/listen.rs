@@ -7,7 +7,6 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::Api as _;
@@ -15,7 +14,7 @@ use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
 use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::{Detected, Protocol, detect};
 use quorate_env::tasks::Task;
-use quorate_env::{Env, Listener, Stream};
+use quorate_env::{Env, Listener, Stream, timeout};
 use quorate_http::{Pipe, Refusal};
 use quorate_node::Node;
 use tokio::sync::mpsc;
@@ -123,13 +122,13 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
         return Box::pin(turn_away(env, listen, stream, fronts)).await;
     };
     let opened = {
-        let opening = pin!(within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
+        let opening = pin!(timeout(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
         fronts.capacity.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
         if let Some(stream) = serve_peer(&env, &fronts.member, client.stream).await {
-            let serving = within(&env, GOODBYE_TIME, fronts.http.serve_relayed(stream));
+            let serving = timeout(&env, GOODBYE_TIME, fronts.http.serve_relayed(stream));
             pacer.pace(Box::pin(serving).as_mut()).await;
         }
         return;
@@ -141,7 +140,7 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
     let Detected { protocol, is_http2, stream } = client;
     node_within(&env, &fronts.member, START_TIME).await;
     if fronts.is_for_probes {
-        Box::pin(within(&env, GOODBYE_TIME, serve_probe(fronts, stream))).await;
+        Box::pin(timeout(&env, GOODBYE_TIME, serve_probe(fronts, stream))).await;
         return;
     }
     if protocol == Protocol::Resp {
@@ -152,7 +151,7 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
     }
     if fronts.member.is_loading() && !is_http2 {
         let refusing = quorate_http::turn_away(fronts.http, stream, Refusal::Loading);
-        Box::pin(within(&env, GOODBYE_TIME, refusing)).await;
+        Box::pin(timeout(&env, GOODBYE_TIME, refusing)).await;
         return;
     }
     let open = fronts.http_open;
@@ -242,7 +241,7 @@ async fn serve_peer(
 /// The node, if it has loaded its data within `time`.
 async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Option<&'a Node> {
     if member.node().is_none() {
-        within(env, time, member.started()).await;
+        timeout(env, time, member.started()).await;
     }
     member.node()
 }
@@ -258,7 +257,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
             capacity.all.taken()
         );
     }
-    let speaking = within(&env, CROWDED_TIME, first_bytes(&listen, stream));
+    let speaking = timeout(&env, CROWDED_TIME, first_bytes(&listen, stream));
     let Some(Detected { protocol, is_http2, stream }) =
         capacity.silent.keep(speaking).await.flatten().flatten()
     else {
@@ -284,7 +283,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
         Box::pin(quorate_resp::turn_away(fronts.resp, stream))
     };
     // After its answer, a client may keep the connection open for a while.
-    capacity.told.keep(within(&env, GOODBYE_TIME, told)).await;
+    capacity.told.keep(timeout(&env, GOODBYE_TIME, told)).await;
 }
 
 /// Waits for the first bytes of a connection. `None` if it was closed, or uses a protocol that this
@@ -298,15 +297,4 @@ async fn first_bytes(listen: &Listen, stream: Box<dyn Stream>) -> Option<Detecte
         return None;
     }
     Some(detected)
-}
-
-/// The result of `future`, if it takes no longer than `time`.
-async fn within<T>(env: &Env, time: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let mut timer = env.clock.sleep(time);
-    let mut future = pin!(future);
-    poll_fn(|cx| match future.as_mut().poll(cx) {
-        Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
-    })
-    .await
 }

@@ -23,6 +23,7 @@ pub mod real;
 pub mod rng;
 pub mod suite;
 pub mod tasks;
+mod timeout;
 pub mod usage;
 pub mod worker;
 
@@ -37,6 +38,7 @@ pub use expiry::Expiry;
 pub use net::{Listener, Net, Stream};
 pub use rng::Rng;
 pub use tasks::{Lane, Tasks};
+pub use timeout::timeout;
 pub use usage::{CpuLoad, CpuTime, ThreadLoad, Usage};
 
 /// The operating system services that a node uses. An `Env` is cheap to clone, and uses trait

@@ -14,13 +14,11 @@ pub mod web;
 pub mod workload;
 
 use std::cell::{Cell, RefCell};
-use std::future::Future;
-use std::pin::pin;
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use quorate_env::Env;
+pub use quorate_env::timeout as within;
 
 use crate::history::{Asker, Command, History, OperationId, Outcome};
 use crate::shards::tags;
@@ -116,17 +114,4 @@ impl Clients {
             self.now.tell(&operation.to_string());
         }
     }
-}
-
-/// Waits for `future`, but at most for `limit`.
-pub async fn within<T>(env: &Env, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = pin!(future);
-    let mut sleep = env.clock.sleep(limit);
-    std::future::poll_fn(|cx| {
-        if let Poll::Ready(value) = future.as_mut().poll(cx) {
-            return Poll::Ready(Some(value));
-        }
-        sleep.as_mut().poll(cx).map(|()| None)
-    })
-    .await
 }

@@ -1,14 +1,12 @@
 //! Opens connections to other members, and performs the connecting side of the handshake.
 
-use std::future::poll_fn;
 use std::io;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_env::cipher::Shown;
 use quorate_env::mux::PEER_MAGIC;
-use quorate_env::{Env, Stream};
+use quorate_env::{Env, Stream, timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::nonce::Nonce;
@@ -73,23 +71,6 @@ pub(super) async fn take_message(stream: &mut Box<dyn Stream>) -> io::Result<Byt
     Ok(bytes.into())
 }
 
-/// Runs `work` for at most `limit`.
-pub(super) async fn within<T>(
-    env: &Env,
-    limit: Duration,
-    work: impl Future<Output = T>,
-) -> Option<T> {
-    let mut timer = env.clock.sleep(limit);
-    let mut work = std::pin::pin!(work);
-    poll_fn(|cx| {
-        if let Poll::Ready(done) = work.as_mut().poll(cx) {
-            return Poll::Ready(Some(done));
-        }
-        timer.as_mut().poll(cx).map(|()| None)
-    })
-    .await
-}
-
 /// Connects to `addr` and does the handshake.
 ///
 /// # Errors
@@ -101,7 +82,7 @@ pub async fn dial(
     hello: Hello,
 ) -> Result<Dialled, DialError> {
     let limit = if hello.purpose == Purpose::Join { JOIN_TIME } else { HANDSHAKE_TIME };
-    within(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
+    timeout(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
 }
 
 /// A name may have several addresses, of one machine or of many nodes; this takes the first one
@@ -122,7 +103,7 @@ async fn dial_any(
     ));
     for addr in &addrs {
         // An address that does not answer must not use up the time of the others.
-        let one = within(env, ONE_OF_SEVERAL_TIME, dial_one(env, secret, addr, hello)).await;
+        let one = timeout(env, ONE_OF_SEVERAL_TIME, dial_one(env, secret, addr, hello)).await;
         match one.unwrap_or(Err(DialError::Slow)) {
             Ok(dialled) => return Ok(dialled),
             // A refusal by a node says more than a missing answer from another address.
@@ -148,7 +129,7 @@ async fn dial_one(
 pub async fn all_addrs(env: &Env, addrs: &[String]) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for addr in addrs {
-        let resolved = within(env, HANDSHAKE_TIME, env.net.resolve(addr)).await;
+        let resolved = timeout(env, HANDSHAKE_TIME, env.net.resolve(addr)).await;
         let found = match resolved {
             Some(Ok(found)) => found,
             Some(Err(_)) | None => vec![addr.clone()],
@@ -181,7 +162,7 @@ async fn shake(
     }
     let mut stream = if let Some(shown) = offer {
         let talk = encrypted::dialled(secret, stream, shown, [&said, &heard]);
-        within(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
+        timeout(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
     } else {
         let proof_of_ours = answer(secret, [&said, &heard], &proof)?;
         put_message(&mut stream, &proof_of_ours).await?;
@@ -249,7 +230,7 @@ async fn hear_welcome(
         let proof = if offer.is_some() { Bytes::new() } else { take_message(stream).await? };
         Ok::<_, io::Error>(Heard { welcome, offer, proof })
     };
-    match within(env, HANDSHAKE_TIME, heard).await {
+    match timeout(env, HANDSHAKE_TIME, heard).await {
         Some(Err(error)) if error.kind() != io::ErrorKind::InvalidData => Err(DialError::Io(error)),
         Some(Ok(heard)) => Ok(heard),
         Some(Err(_)) => {

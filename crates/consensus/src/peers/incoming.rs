@@ -13,7 +13,7 @@ use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::beat::Beat;
-use super::dial::{HANDSHAKE_TIME, put_message, take_message, within};
+use super::dial::{HANDSHAKE_TIME, put_message, take_message};
 use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::Freight;
 use super::node_info::NodeInfo;
@@ -39,7 +39,8 @@ pub async fn accept(
     stream: Box<dyn Stream>,
 ) -> Option<(Hello, Box<dyn Stream>)> {
     let addr = stream.peer_addr();
-    let shaken = within(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
+    let shaken =
+        quorate_env::timeout(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
     let (hello, mut stream) =
         shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
