@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 pub use self::popped::{Pop, Popped, is_return};
 use crate::acl::AclVersion;
+use crate::retry::{Operation, RetryPolicy};
 use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 
 /// The first cluster format in which nodes confirm blocked clients and return elements.
@@ -131,31 +132,24 @@ async fn submit_until_applied<F: Future<Output = ()>>(
     call: &OwnedCall,
     sleep: &impl Fn(Duration) -> F,
 ) -> Result<(), String> {
-    let mut retries = 0;
     let mut fallback: Option<OwnedCall> = None;
-    loop {
+    let attempt = async || {
         session.submit(fallback.as_ref().unwrap_or(call).as_call());
-        let (may_retry, reason) = match poll_fn(|cx| session.poll_answer(cx)).await {
-            // The arguments are valid, so the cluster is still being upgraded to `DELIVERY_FORMAT`.
-            Ok(Reply::Error(error)) if error.code == ErrorCode::Err => {
-                fallback = popped::public_equivalent(call);
-                (true, error.spelled().into_owned())
-            }
-            Ok(Reply::Error(error)) => (error.code == ErrorCode::Oom, error.spelled().into_owned()),
-            Ok(_) => return Ok(()),
-            Err(error) => {
-                // This includes `Error::is_suspect`, which rejects a whole batch because of a
-                // script, a copy or thousands of arguments. A return is none of these, so the
-                // suspect is another client's command, which this retry does not repeat.
-                let is_rejected =
-                    matches!(error, Error::NotApplied { .. } | Error::Overloaded { .. });
-                (is_rejected, error.to_string())
-            }
+        let Reply::Error(error) = poll_fn(|cx| session.poll_answer(cx)).await? else {
+            return Ok(Ok(()));
         };
-        if !may_retry || retries == RETURN_RETRIES_MAX {
-            return Err(reason);
+        let reason = error.spelled().into_owned();
+        match error.code {
+            // The arguments are valid, so the cluster is still being upgraded to `DELIVERY_FORMAT`.
+            ErrorCode::Err => fallback = popped::public_equivalent(call),
+            ErrorCode::Oom => {}
+            _ => return Ok(Err(reason)),
         }
-        retries += 1;
-        sleep(RETURN_RETRY_PAUSE * retries.min(10)).await;
-    }
+        Err(Error::not_applied(reason))
+    };
+    let schedule = |_: &Error, failures: u32| {
+        (failures <= RETURN_RETRIES_MAX).then(|| RETURN_RETRY_PAUSE * failures.min(10))
+    };
+    let outcome = RetryPolicy::for_undo(Operation::Write).run(schedule, sleep, attempt).await;
+    outcome.map_err(|error| error.to_string())?
 }

@@ -43,6 +43,7 @@ pub mod policy;
 pub mod prefix;
 pub mod quota;
 pub mod reply;
+pub mod retry;
 pub mod scope;
 pub mod search;
 pub mod shards;

@@ -479,7 +479,7 @@ impl Builder {
         blocking::run(self.start()).map(blocking::Node::new)
     }
 
-    fn plan(self) -> Result<Plan, OpenError> {
+    pub(crate) fn plan(self) -> Result<Plan, OpenError> {
         let (mut config, disk) = self.settings()?;
         let Self { network, exactly_once, join_time, is_open, tls, members, audit, .. } = self;
         let mut env = quorate_env::real::env();

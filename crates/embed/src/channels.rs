@@ -11,8 +11,8 @@ use quorate_api::{Channels, Delivery, Subscriber, Topic, TopicKind};
 use quorate_env::Env;
 use tokio::sync::mpsc;
 
-use crate::errand::Request;
 use crate::error::Error;
+use crate::requests::Request;
 use crate::store::Store;
 
 /// How many messages may be between the two threads. More wait in the node, which limits them for
@@ -78,7 +78,7 @@ impl Store {
             )));
         }
         let message = quorate_api::Message { topic, payload: Bytes::copy_from_slice(payload) };
-        self.ask(|answer| Request::Publish(message, self.patience(), answer)).await?
+        self.ask(|answer| Request::Publish(message, self.request_timeout(), answer)).await?
     }
 
     /// Subscribes to `channels`. The subscription receives the messages that are published after
@@ -114,7 +114,8 @@ impl Store {
             names.into_iter().map(|name| topic(kind, name.as_ref())).collect();
         let topics = topics?;
         let (sender, messages) = mpsc::channel(ON_THE_WAY_MAX);
-        self.ask(|answer| Request::Subscribe(topics, self.patience(), sender, answer)).await??;
+        self.ask(|answer| Request::Subscribe(topics, self.request_timeout(), sender, answer))
+            .await??;
         Ok(Subscription { store: self.clone(), messages })
     }
 }

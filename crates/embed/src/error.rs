@@ -53,8 +53,8 @@ pub enum Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The operation had no effect, although the library retried it until the timeout. You can
-    /// safely retry it later or on another node.
+    /// The operation had no effect. The library has retried it until the timeout, unless it may
+    /// have crashed the leader. You can retry it later or on another node.
     NotApplied,
     /// The write may or may not take effect. Read the data to check, or retry with the same
     /// [`crate::Store::idempotency_key`] if you set one for the first attempt.

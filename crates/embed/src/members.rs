@@ -6,8 +6,8 @@ use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{AdminReply, AdminRequest, Caution, MemberPolicy, Place, Reply, Status};
 
 use crate::builder::LOCAL_PORT;
-use crate::errand::{Change, Condition, Request};
 use crate::error::Error;
+use crate::requests::{Condition, MembershipChange, Request};
 use crate::store::Store;
 
 fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
@@ -254,9 +254,9 @@ impl Store {
     }
 
     async fn change(&self, request: AdminRequest, until: Condition) -> Result<(), Error> {
-        let change = Change { request, until };
-        let patience = self.patience();
-        match self.ask(|answer| Request::Administer(change, patience, answer)).await?? {
+        let change = MembershipChange { request, until };
+        let timeout = self.request_timeout();
+        match self.ask(|answer| Request::Administer(change, timeout, answer)).await?? {
             AdminReply::Refused(reason) => match Reply::err(reason) {
                 Reply::Error(error) => Err(Error::Rejected(error)),
                 _ => Ok(()),

@@ -17,10 +17,10 @@ use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
 use crate::end::Ending;
-use crate::errand;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
 use crate::plan::Plan;
+use crate::requests;
 use crate::server::{End, Server};
 use crate::store::Store;
 use crate::versioned::local::Local;
@@ -74,7 +74,7 @@ async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
 
 impl Node {
     pub(crate) async fn start(plan: Plan) -> Result<Self, OpenError> {
-        let (requests, asked) = errand::channel();
+        let (requests, asked) = requests::channel();
         let random = [plan.env.rng.next_u64(), plan.env.rng.next_u64()];
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
         let ending = Ending::default();
@@ -95,7 +95,7 @@ impl Node {
             };
             let local = Local { env: env.clone(), handle: server.handle() };
             let pops = std::rc::Rc::downgrade(&server.library_pops);
-            let serving = errand::serve(local, server.api(), pops, patience, asked);
+            let serving = requests::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));
             drop(up.send(Ok(server.addrs().to_vec())));
             live(&server, ordered, &ending).await

@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 
 use crate::delivery::Caller;
 use crate::end::Ending;
-use crate::errand::{Request, Requests, Work};
 use crate::error::Error;
 use crate::plan::Plan;
+use crate::requests::{Request, Requests, Submission};
 
 /// How long a call tries by default.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +52,8 @@ struct Options {
 /// A write returns once a majority of the voters has stored it on disk, or in memory if the nodes
 /// have no data directory. Reads are linearizable by default. After a transient failure, such as a
 /// leader election or a full queue, the handle retries the operation until [`Store::timeout`]
-/// expires. A retried write takes effect only once, because it carries an idempotency key.
+/// expires. A retried write takes effect only once, because it carries an idempotency key. A
+/// write that may have crashed the leader is not retried, and fails with [`Error::NotApplied`].
 ///
 /// Methods that set an option return a new handle, so `store.timeout(t).get(k)` does not modify
 /// `store`. Dropping an operation's future discards the reply, but a request that has already been
@@ -186,7 +187,7 @@ impl Store {
         // One with a name is answered at once, with what it finds.
         let waits = self.options.key.is_none() && call.spec.may_wait(call.args.as_args());
         let idempotency = if call.spec.is_write() && !waits { self.name()? } else { None };
-        self.execute(Work::Call(OwnedCall { idempotency, ..call })).await
+        self.execute(Submission::Call(OwnedCall { idempotency, ..call })).await
     }
 
     /// A call in this handle's database.
@@ -227,18 +228,18 @@ impl Store {
         }))
     }
 
-    pub(crate) async fn execute(&self, work: Work) -> Result<Reply, Error> {
+    pub(crate) async fn execute(&self, submission: Submission) -> Result<Reply, Error> {
         let timeout = self.options.timeout;
-        let reply = match &work {
-            Work::Call(call) if consumes(&call.as_call()) => {
+        let reply = match &submission {
+            Submission::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
                     Caller::new(Pop::of(call.db, call.spec, call.args.as_args()));
                 let reply =
-                    self.ask(|answer| Request::Consume(work, caller, timeout, answer)).await;
+                    self.ask(|answer| Request::Consume(submission, caller, timeout, answer)).await;
                 receipt.confirm();
                 reply
             }
-            _ => self.ask(|answer| Request::Execute(work, timeout, answer)).await,
+            _ => self.ask(|answer| Request::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
             Reply::Error(error) => Err(Error::Rejected(error)),
@@ -246,8 +247,8 @@ impl Store {
         }
     }
 
-    /// How long a call tries.
-    pub(crate) fn patience(&self) -> Duration {
+    /// The time limit of a request, including its retries.
+    pub(crate) fn request_timeout(&self) -> Duration {
         self.options.timeout
     }
 

@@ -11,6 +11,7 @@ mod life;
 mod members;
 mod once;
 mod pubsub_timeouts;
+mod retries;
 mod streams;
 mod versioned;
 

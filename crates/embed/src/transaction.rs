@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::{OwnedArgs, Reply, Watch};
 
-use crate::errand::Work;
 use crate::error::Error;
 use crate::kv::{Revision, odd, ttl_ms};
+use crate::requests::Submission;
 use crate::store::Store;
 
 /// A list of commands that execute atomically if all of the transaction's conditions hold. If any
@@ -187,7 +187,7 @@ impl Store {
             return Err(Error::invalid(text));
         }
         let multi = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
-        match self.execute(Work::Transact(multi)).await? {
+        match self.execute(Submission::Transact(multi)).await? {
             Reply::Array(replies) => Ok(Some(replies)),
             Reply::NilArray => Ok(None),
             other => Err(odd(&other)),

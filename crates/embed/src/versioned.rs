@@ -24,7 +24,6 @@
 mod lease;
 pub(crate) mod local;
 mod lock;
-mod retrying;
 mod watch;
 
 use std::time::Duration;
@@ -46,7 +45,7 @@ pub use self::lease::Lease;
 use self::local::Local;
 pub use self::lock::{Lock, Observer};
 pub use self::watch::{Batch, Watch};
-use crate::errand;
+use crate::requests;
 use crate::{Error, Node, Store};
 
 /// A handle for the versioned (etcd) key space. The handle is cheap to clone and works on any
@@ -144,11 +143,12 @@ impl Versioned {
         &self,
         work: impl FnOnce(Local, Duration) -> F + Send + 'static,
     ) -> Result<T, Error> {
-        let timeout = self.store.patience();
+        let timeout = self.store.request_timeout();
         let request = |mut answer| {
-            errand::Request::Run(Box::new(move |local| {
+            requests::Request::Run(Box::new(move |local| {
                 Box::pin(async move {
-                    let result = errand::unless_gone(&mut answer, work(local, timeout)).await;
+                    let result =
+                        requests::unless_cancelled(&mut answer, work(local, timeout)).await;
                     drop(result.map(|result| answer.send(result)));
                 })
             }))

@@ -16,6 +16,7 @@ use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
     ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
 };
+use quorate_api::retry::{Operation, RetryPolicy};
 use quorate_api::versioned::first;
 use quorate_api::{Answer, CommandId, Consistency, Error, OwnedCall, Reply};
 
@@ -334,22 +335,24 @@ impl Call {
         mut attempt: impl AsyncFnMut() -> Result<Result<T, Error>, Status>,
     ) -> Result<Result<T, Error>, Status> {
         let clock = &self.server.env.clock;
-        let (began, mut end) = (clock.now(), None);
-        let mut is_patient = || {
-            // The first attempt may have waited long for its turn.
-            let end = *end.get_or_insert((began + HOLD_TIME).max(clock.now() + HOLD_TIME / 2));
-            clock.now() < end && !(self.needs_leader && self.server.is_cut_off())
-        };
-        loop {
-            match attempt().await {
-                Ok(Err(error @ Error::NotApplied { .. }))
-                    if !error.is_disk_full() && !error.is_suspect() && is_patient() =>
-                {
-                    clock.sleep(HOLD_PAUSE).await;
-                }
-                outcome => return outcome,
+        let began = clock.now();
+        let mut deadline = None;
+        let schedule = |error: &Error, _| {
+            // etcd reports these conditions at once, and its clients have their own backoff.
+            if error.is_disk_full() || matches!(error, Error::Overloaded { .. }) {
+                return None;
             }
-        }
+            // The first attempt may have waited long for its turn.
+            let now = clock.now();
+            let deadline = *deadline.get_or_insert((began + HOLD_TIME).max(now + HOLD_TIME / 2));
+            let is_cut_off = self.needs_leader && self.server.is_cut_off();
+            (now < deadline && !is_cut_off).then_some(HOLD_PAUSE)
+        };
+        // A denial ends the retries like a reply.
+        let attempt = async || transpose(attempt().await);
+        // etcd's requests have no idempotency keys.
+        let policy = RetryPolicy::for_client(Operation::Write);
+        transpose(policy.run(schedule, |pause| clock.sleep(pause), attempt).await)
     }
 
     /// Executes a command as the caller.
@@ -413,6 +416,16 @@ impl Call {
             Err(cut_off())
         };
         first(work, first(stopped, without_leader)).await
+    }
+}
+
+/// Swaps the inner and the outer error.
+fn transpose<T, Inner, Outer>(
+    result: Result<Result<T, Inner>, Outer>,
+) -> Result<Result<T, Outer>, Inner> {
+    match result {
+        Ok(inner) => inner.map(Ok),
+        Err(outer) => Ok(Err(outer)),
     }
 }
 

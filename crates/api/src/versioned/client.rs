@@ -1,18 +1,24 @@
 //! Defines the client interface that a front-end provides to locks and elections, and retries their
 //! requests.
 
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::watch::{Notice, WatchRequest, WatchStream, Watcher};
 use super::{Refusal, Request};
+use crate::retry::{Operation, RetryPolicy};
 use crate::{Answer, Error, Idempotency, OwnedCall};
 
 /// How often a request is sent before its failure is reported. A node keeps each attempt while a
 /// leader is being elected, so a few are enough.
-pub(super) const ATTEMPTS: u32 = 4;
+const ATTEMPTS: u32 = 4;
+/// How often the withdrawal of a waiter that has left is sent. If all attempts fail, the waiter's
+/// key stays until its lease ends or its owner releases it.
+const WITHDRAWAL_ATTEMPTS: u32 = 60;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -74,33 +80,63 @@ pub async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) ->
     .await
 }
 
-/// Executes `request`, and retries after a temporary failure. A write gets an idempotency key:
-/// otherwise a copy that arrived late could bring back the key of a released lock.
-pub(super) async fn run<R: Request>(
-    client: &impl Client,
-    request: &R,
-    attempts: u32,
-) -> Result<R::Response, Failure> {
-    let mut call = request.call();
-    let is_write = call.spec.is_write();
-    if is_write {
-        let name = [client.random(), client.random()].map(u64::to_be_bytes).concat();
-        call.idempotency = Some(Idempotency { client: name.into(), sequence: 0 });
+/// Extends the retries of each request to a minimum time, for a client that cannot switch to
+/// another node.
+#[derive(Clone)]
+pub struct RetryTimeout {
+    /// How long a request is retried.
+    pub duration: Duration,
+    /// Reads a monotonic clock.
+    pub now: Rc<dyn Fn() -> Duration>,
+}
+
+impl fmt::Debug for RetryTimeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RetryTimeout").field("duration", &self.duration).finish_non_exhaustive()
     }
-    let (mut attempt, mut doubt) = (1, None);
-    loop {
-        let error = match client.call(call.clone()).await {
-            Ok(reply) => return Ok(R::parse(reply)?),
-            Err(error) => error,
+}
+
+/// Executes the requests of a lock or an election, and retries them after temporary failures.
+pub(super) struct Requester<C> {
+    pub(super) client: C,
+    pub(super) timeout: Option<RetryTimeout>,
+}
+
+impl<C: Client> Requester<C> {
+    /// Executes a request whose failure is reported to the client.
+    pub(super) async fn run<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
+        self.run_with(request, RetryPolicy::for_client, ATTEMPTS).await
+    }
+
+    /// Executes the withdrawal of a waiter that has left.
+    pub(super) async fn withdraw<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
+        self.run_with(request, RetryPolicy::for_undo, WITHDRAWAL_ATTEMPTS).await
+    }
+
+    /// Gives a write an idempotency key. Otherwise a copy that arrived late could bring back the
+    /// key of a released lock.
+    async fn run_with<R: Request>(
+        &self,
+        request: &R,
+        policy: fn(Operation) -> RetryPolicy,
+        attempts: u32,
+    ) -> Result<R::Response, Failure> {
+        let client = &self.client;
+        let mut call = request.call();
+        let operation = if call.spec.is_write() {
+            let key = [client.random(), client.random()].map(u64::to_be_bytes).concat();
+            call.idempotency = Some(Idempotency { client: key.into(), sequence: 0 });
+            Operation::IdempotentWrite
+        } else {
+            Operation::Read
         };
-        if attempt >= attempts || matches!(error, Error::Stopped { .. }) {
-            // An earlier attempt may have had an effect, even if the last one had none.
-            return Err(doubt.unwrap_or(error).into());
-        }
-        if is_write && matches!(error, Error::Unknown { .. }) {
-            doubt = Some(error);
-        }
-        attempt += 1;
-        client.sleep(PAUSE).await;
+        let deadline = self.timeout.as_ref().map(|it| (&it.now, (it.now)() + it.duration));
+        let schedule = |_: &Error, failures| {
+            let has_time = deadline.is_some_and(|(now, deadline)| now() < deadline);
+            (failures < attempts || has_time).then_some(PAUSE)
+        };
+        let attempt = async || client.call(call.clone()).await;
+        let reply = policy(operation).run(schedule, |pause| client.sleep(pause), attempt).await?;
+        Ok(R::parse(reply)?)
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::client::{ATTEMPTS, run};
+use super::client::Requester;
 use super::watch::{Notice, WatchRequest};
 use super::{
     Client, Event, EventKind, Failure, KeyValue, Notices, Op, Put, RangeRequest, Refusal, Txn, lock,
@@ -34,7 +34,7 @@ pub struct Observed {
 
 /// Reports the leadership changes of an election.
 pub struct Observer<C: Client> {
-    client: C,
+    requester: Requester<C>,
     name: Bytes,
     /// What was returned last.
     last: Option<Observed>,
@@ -53,7 +53,8 @@ impl<C: Client> std::fmt::Debug for Observer<C> {
 impl<C: Client> Observer<C> {
     /// An observer of the election `name`.
     pub fn new(client: C, name: Bytes) -> Self {
-        Self { client, name, last: None, watcher: None, events: VecDeque::new() }
+        let requester = Requester { client, timeout: None };
+        Self { requester, name, last: None, watcher: None, events: VecDeque::new() }
     }
 
     /// Returns the current leader on the first call. Later calls wait for the next change of the
@@ -87,7 +88,8 @@ impl<C: Client> Observer<C> {
         let Some(watcher) = &mut self.watcher else {
             let seen = self.read(0).await?;
             let request = WatchRequest::new(lock::contenders(&self.name));
-            self.watcher = Some(self.client.watch(request.starting_at(seen.revision + 1)).await?);
+            let request = request.starting_at(seen.revision + 1);
+            self.watcher = Some(self.requester.client.watch(request).await?);
             return Ok(Some(seen));
         };
         let Some(event) = self.events.front() else {
@@ -116,7 +118,7 @@ impl<C: Client> Observer<C> {
     /// The leader at `revision`; with 0, at present.
     async fn read(&self, revision: i64) -> Result<Observed, Failure> {
         let request = RangeRequest { revision, ..lock::holder(&self.name) };
-        let mut found = run(&self.client, &request, ATTEMPTS).await?;
+        let mut found = self.requester.run(&request).await?;
         let revision = if revision == 0 { found.revision } else { revision };
         Ok(Observed { revision, leader: found.kvs.pop() })
     }

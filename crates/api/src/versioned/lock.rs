@@ -13,17 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::client::{ATTEMPTS, first, run};
+use super::client::{Requester, RetryTimeout, first};
 use super::watch::{Notice, WatchRequest};
 use super::{
     Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Notices,
     Op, OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn, TxnResponse,
 };
 use crate::Error;
-
-/// How often a waiter that has gone tries to delete its key. If all attempts fail, the key stays
-/// until its lease ends or its owner releases it.
-const WITHDRAW_ATTEMPTS: u32 = 60;
 
 /// A request for a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,8 +94,14 @@ pub fn release(key: &Bytes, token: i64) -> Txn {
 /// Spawns a task that acquires a lock. The task deletes the contender's key if the [`Waiter`] is
 /// dropped before completing, or if the result is not [`Outcome::Held`].
 pub fn acquire<C: Client>(client: &C, claim: Claim) -> Waiter {
+    acquire_with(client, claim, None)
+}
+
+/// Acquires a lock like [`acquire`], and retries each failed request until `timeout`, if any.
+pub fn acquire_with<C: Client>(client: &C, claim: Claim, timeout: Option<RetryTimeout>) -> Waiter {
     let (sender, receiver) = oneshot::channel();
-    client.spawn(Box::pin(contend(client.clone(), claim, sender)));
+    let requester = Requester { client: client.clone(), timeout };
+    client.spawn(Box::pin(contend(requester, claim, sender)));
     Waiter(receiver)
 }
 
@@ -126,41 +128,43 @@ impl Future for Waiter {
     }
 }
 
-async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<Delivery>) {
+async fn contend<C: Client>(
+    requester: Requester<C>,
+    claim: Claim,
+    mut asker: oneshot::Sender<Delivery>,
+) {
     let (receipt, received) = oneshot::channel();
     // Order matters: this write is never abandoned, or it could arrive after its withdrawal.
-    let (place, is_first) = match Place::take(&client, &claim).await {
+    let (entry, is_first) = match QueueEntry::write(&requester, &claim).await {
         Ok(taken) => taken,
         Err(failure) => return drop(asker.send((Err(failure), receipt))),
     };
     let result = if is_first {
-        Some(Ok(place.held_at(place.written)))
+        Some(Ok(entry.held_at(entry.written)))
     } else {
         let time_is_over = async {
             match claim.wait {
-                Some(wait) => client.sleep(wait).await,
+                Some(wait) => requester.client.sleep(wait).await,
                 None => pending().await,
             }
             Ok(Outcome::TimedOut)
         };
-        let waiting = first(place.wait(&client), time_is_over);
+        let waiting = first(entry.wait(&requester), time_is_over);
         let gone = async {
             asker.closed().await;
             None
         };
         first(async { Some(waiting.await) }, gone).await
     };
-    let withdrawal = place.withdrawal();
+    let withdrawal = entry.withdrawal();
     let result = match result {
         // Delete the key before answering, because the answer says that the caller has no claim.
         Some(Ok(Outcome::TimedOut)) => {
-            Some(run(&client, &withdrawal, ATTEMPTS).await.map(
-                |done| match done.responses.first() {
-                    // The key became the oldest just in time, so the withdrawal has kept it.
-                    Some(OpResponse::Txn(it)) if it.succeeded => place.held_at(done.revision),
-                    _ => Outcome::TimedOut,
-                },
-            ))
+            Some(requester.run(&withdrawal).await.map(|done| match done.responses.first() {
+                // The key became the oldest just in time, so the withdrawal has kept it.
+                Some(OpResponse::Txn(it)) if it.succeeded => entry.held_at(done.revision),
+                _ => Outcome::TimedOut,
+            }))
         }
         result => result,
     };
@@ -177,11 +181,11 @@ async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<
         None => {}
     }
     // Nobody is left to be told of a failure.
-    drop(run(&client, &withdrawal, WITHDRAW_ATTEMPTS).await);
+    drop(requester.withdraw(&withdrawal).await);
 }
 
-/// A claim's key among the contenders.
-struct Place {
+/// A claim's key in the queue of a lock's contenders.
+struct QueueEntry {
     name: Bytes,
     key: Bytes,
     /// The key's create revision.
@@ -190,9 +194,12 @@ struct Place {
     written: i64,
 }
 
-impl Place {
+impl QueueEntry {
     /// Writes the key. Also returns whether it is the oldest.
-    async fn take(client: &impl Client, claim: &Claim) -> Result<(Self, bool), Failure> {
+    async fn write(
+        requester: &Requester<impl Client>,
+        claim: &Claim,
+    ) -> Result<(Self, bool), Failure> {
         if claim.lease == 0 {
             return Err(Refusal::LeaseNotFound.into());
         }
@@ -201,7 +208,7 @@ impl Place {
         let own = RangeRequest { keys_only: true, ..RangeRequest::new(KeyRange::key(key.clone())) };
         let oldest = RangeRequest { keys_only: true, ..holder(&claim.name) };
         let success = vec![Op::Put(put), Op::Range(own), Op::Range(oldest)];
-        let mut response = run(client, &Txn { success, ..Txn::default() }, ATTEMPTS).await?;
+        let mut response = requester.run(&Txn { success, ..Txn::default() }).await?;
         let (Some(oldest), Some(own)) = (last_key(&mut response)?, last_key(&mut response)?) else {
             return Err(Refusal::UnexpectedReply.into());
         };
@@ -215,7 +222,7 @@ impl Place {
     }
 
     /// Waits until no older key is left. The same read checks that this claim's key still exists.
-    async fn wait(&self, client: &impl Client) -> Result<Outcome, Failure> {
+    async fn wait(&self, requester: &Requester<impl Client>) -> Result<Outcome, Failure> {
         let before = RangeRequest {
             keys_only: true,
             sort_order: SortOrder::Descend,
@@ -224,8 +231,9 @@ impl Place {
         };
         let compare = vec![is_held(&self.key, self.token)];
         let look = Txn { compare, success: vec![Op::Range(before)], failure: Vec::new() };
+        let client = &requester.client;
         loop {
-            let mut seen = run(client, &look, ATTEMPTS).await?;
+            let mut seen = requester.run(&look).await?;
             if !seen.succeeded {
                 return Ok(Outcome::Lost);
             }

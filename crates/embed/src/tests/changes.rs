@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::LONG;
 use crate::Error;
-use crate::errand::{self, Change, Request};
+use crate::requests::{self, MembershipChange, Request};
 use crate::versioned::local::Local;
 
 type Said = Result<AdminReply, quorate_api::Error>;
@@ -42,18 +42,18 @@ fn told(
     let node = Rc::new(Stub { administer: Box::new(administer), ..Stub::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let answer = tokio::task::LocalSet::new().block_on(&runtime, async move {
-        let (requests, asked) = errand::channel();
+        let (requests, asked) = requests::channel();
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
         let local = Local { env, handle: quorate_api::handle::channel().0 };
-        tasks.spawn(Box::pin(errand::serve(
+        tasks.spawn(Box::pin(requests::serve(
             local,
             node,
             std::rc::Weak::new(),
             Duration::ZERO,
             asked,
         )));
-        let change = Change {
+        let change = MembershipChange {
             request: AdminRequest::Promote { member: "n2".to_owned() },
             until: Box::new(|_| true),
         };

@@ -10,7 +10,7 @@ use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, 
 use tokio::sync::{mpsc, oneshot};
 
 use crate::ErrorKind;
-use crate::errand::{self, Request};
+use crate::requests::{self, Request};
 use crate::versioned::local::Local;
 
 struct Stalled;
@@ -47,11 +47,11 @@ fn publishing_and_subscribing_end_at_the_timeout() {
     let node = Rc::new(Stub { channels: Box::new(|| Rc::new(Stalled)), ..Stub::default() });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async move {
-        let (requests, asked) = errand::channel();
+        let (requests, asked) = requests::channel();
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
         let local = Local { env, handle: quorate_api::handle::channel().0 };
-        tasks.spawn(Box::pin(errand::serve(
+        tasks.spawn(Box::pin(requests::serve(
             local,
             node,
             std::rc::Weak::new(),

@@ -3,14 +3,15 @@
 //! Each attempt to acquire a lock creates its own lease. The lease ID identifies a contender, so
 //! two contenders that shared a lease could both hold the lock at the same time.
 
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
-use quorate_api::versioned::{Client as _, election, first};
+use quorate_api::versioned::{Client as _, RetryTimeout, election, first};
 use tokio::sync::mpsc;
 
-use super::retrying::Retrying;
 use super::{
     Compare, KeyRange, KeyValue, Lease, Observed, Refusal, Versioned, WatchRequest, owned,
 };
@@ -125,7 +126,9 @@ impl Versioned {
         let lease = self.lease(ttl).await?;
         let claim = Claim { lease: lease.id(), ..claim };
         let waiting = self.on_node(|local, timeout| async move {
-            Ok(lock::acquire(&Retrying::new(local, timeout), claim).await?)
+            let clock = Arc::clone(&local.env.clock);
+            let timeout = RetryTimeout { duration: timeout, now: Rc::new(move || clock.now().0) };
+            Ok(lock::acquire_with(&local, claim, Some(timeout)).await?)
         });
         let lost = async {
             lease.lost().await;
