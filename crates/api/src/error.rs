@@ -1,7 +1,11 @@
 //! Defines node-level failures, as opposed to the error replies of commands. Each kind of failure
 //! tells the caller whether and where to retry.
 
+pub mod cause;
+
 use std::borrow::Cow;
+
+use self::cause::Cause;
 
 /// A failure that prevented the node from returning a command's reply. Applying a log entry never
 /// produces this error.
@@ -38,63 +42,54 @@ pub enum Error {
     },
 }
 
-/// Why writes are refused while a script takes long.
-const BUSY: &str = "a script takes long, and writes wait for its end; SCRIPT KILL ends it";
-/// Why a node executes nothing right after its start.
-const LOADING: &str = "this node is reading its data back";
-
-/// Why a member refuses a request for data that it has given up, or has never had.
-const MOVED: &str = "this member does not serve these keys: retry, and see `quorate shard list`";
-
 /// The error message for writes that are refused because the leader's disk is full.
-pub const DISK_FULL: &str = "the disk of the leader is full, or too small for more data; \
-    delete data, or free space on it: writes then resume by themselves";
+pub const DISK_FULL: &str = Cause::DiskFull.text();
 /// The error message for a request that the leader was processing when it became unreachable. The
 /// request may have crashed the leader, so it is sent to the next leader only if the client
 /// retries.
-pub const LEADER_SILENT: &str = "the leader went silent while it had this request; retry";
+pub const LEADER_SILENT: &str = Cause::LeaderSilent.text();
 
 impl Error {
     /// True if a write was refused with [`DISK_FULL`].
     pub fn is_disk_full(&self) -> bool {
-        matches!(self, Self::NotApplied { reason, .. } if reason == DISK_FULL)
+        Cause::DiskFull.is_cause_of(self)
     }
 
     /// Returns true if the request was refused with [`LEADER_SILENT`]. The request may have crashed
     /// the leader, so a front-end must not retry it automatically.
     pub fn is_suspect(&self) -> bool {
-        matches!(self, Self::NotApplied { reason, .. } if reason == LEADER_SILENT)
+        Cause::LeaderSilent.is_cause_of(self)
     }
 
     /// Creates the `NotApplied` error of a node that is still loading its data at startup.
     pub fn loading() -> Self {
-        Self::not_applied(LOADING)
+        Cause::Loading.error()
     }
 
     /// True for [`Error::loading`].
     pub fn is_loading(&self) -> bool {
-        matches!(self, Self::NotApplied { reason, .. } if reason == LOADING)
+        Cause::Loading.is_cause_of(self)
     }
 
     /// Creates the `NotApplied` error for a write that is blocked by a long-running script.
     pub fn busy() -> Self {
-        Self::not_applied(BUSY)
+        Cause::LongScript.error()
     }
 
     /// True for [`Error::busy`].
     pub fn is_busy(&self) -> bool {
-        matches!(self, Self::NotApplied { reason, .. } if reason == BUSY)
+        Cause::LongScript.is_cause_of(self)
     }
 
     /// Creates the `NotApplied` error of a member whose shard does not own the keys, or that is
     /// leaving its shard. The router retries such a request on the current owner of the keys.
     pub fn moved() -> Self {
-        Self::not_applied(MOVED)
+        Cause::Moved.error()
     }
 
     /// True for [`Error::moved`].
     pub fn is_moved(&self) -> bool {
-        matches!(self, Self::NotApplied { reason, .. } if reason == MOVED)
+        Cause::Moved.is_cause_of(self)
     }
 
     /// Creates a `NotApplied` error without the address of an alternative member.

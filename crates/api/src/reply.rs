@@ -1,9 +1,13 @@
 //! Defines command replies. A reply is either a value or a deterministic error that is the same on
 //! every replica.
 
+mod cause;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
+
+pub use self::cause::{ReplyCause, ReplyClass};
 
 /// The error code, which is the first word of a Redis error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

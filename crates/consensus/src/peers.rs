@@ -236,8 +236,7 @@ impl Peers {
         let hello = Hello { to, ..Hello::to_anyone(self.admission.info(), purpose) };
         match dial(&self.env, &self.secret, addr, hello).await {
             Ok(dialled) => Ok(dialled.stream),
-            // This is how versions up to 0.3.0 refuse a purpose that they don't know.
-            Err(DialError::Stranger(why)) if why.starts_with("malformed handshake") => {
+            Err(error) if error.is_malformed_handshake() => {
                 Err("that node runs a version older than 0.4.0, which does not accept requests \
                      relayed by other nodes"
                     .to_owned())

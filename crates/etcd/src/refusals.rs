@@ -1,6 +1,7 @@
 //! Converts Quorate's errors and refusals into the equivalent etcd errors.
 
 use quorate_api::Error;
+use quorate_api::reply::ReplyClass;
 use quorate_api::versioned::{Failure, Refusal};
 
 use crate::status::{Code, Status};
@@ -47,7 +48,7 @@ impl From<Refusal> for Status {
             Refusal::PermissionDenied(_) => Self::PERMISSION_DENIED,
             Refusal::Importing => return own(Code::Unavailable),
             Refusal::UnexpectedReply => return own(Code::Internal),
-            Refusal::Other(error) if error.message.contains("exceeds maximum allowed size") => {
+            Refusal::Other(error) if ReplyClass::of(error) == Some(ReplyClass::TooLarge) => {
                 Self::TOO_LARGE
             }
             // Such as a cluster whose members are not all upgraded.

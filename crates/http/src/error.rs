@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use quorate_api::reply::ReplyClass;
 use quorate_api::versioned::{Failure, Refusal};
 use quorate_api::{Error, ErrorCode, ReplyError};
 use serde::Serialize;
@@ -270,6 +271,7 @@ impl From<Problem> for Failure {
 
 impl From<ReplyError> for Problem {
     fn from(error: ReplyError) -> Self {
+        let class = ReplyClass::of(&error);
         let ReplyError { code, message } = error;
         match code {
             ErrorCode::WrongType => Self::new(
@@ -284,13 +286,12 @@ impl From<ReplyError> for Problem {
                     message.trim_end_matches('.')
                 ),
             ),
-            // The state machine returns these two errors for writes that have taken effect.
-            ErrorCode::Conflict if message.contains("already taken effect") => Self::new(
+            ErrorCode::Conflict if class == Some(ReplyClass::ExecutedEarlier) => Self::new(
                 ProblemKind::IdempotencyConflict,
                 "This request has already taken effect, but its response was too large to store. \
                  Do not send it again with a new Idempotency-Key; read the data instead.",
             ),
-            ErrorCode::Err if message.starts_with("executed, ") => {
+            ErrorCode::Err if class == Some(ReplyClass::Executed) => {
                 Self::bad(format!("The transaction was {message}."))
             }
             ErrorCode::Conflict => Self::new(
@@ -375,6 +376,9 @@ impl IntoResponse for Problem {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::Reply;
+    use quorate_api::reply::ReplyCause;
+
     use super::*;
 
     const ALL: [ProblemKind; 27] = [
@@ -418,11 +422,14 @@ mod tests {
 
     #[test]
     fn an_error_for_an_applied_write_does_not_claim_that_nothing_was_changed() {
-        for (code, message) in [
-            (ErrorCode::Conflict, "this request has already taken effect; its reply was too large"),
-            (ErrorCode::Err, "executed, up to revision 7, but the reply is too large; read less"),
+        for cause in [
+            ReplyCause::ReplyNotStored,
+            ReplyCause::TransactionReplyTooLarge,
+            ReplyCause::RelayedReplyTooLarge,
+            ReplyCause::VersionedReplyTooLarge { revision: 7 },
         ] {
-            let problem = Problem::from(ReplyError { code, message: message.into() });
+            let Reply::Error(error) = cause.reply() else { panic!("{cause:?} is an error") };
+            let problem = Problem::from(error);
             assert!(!problem.detail().contains("Nothing was changed"), "{}", problem.detail());
         }
     }

@@ -30,6 +30,7 @@ use quorate_api::command::Flags;
 use quorate_api::limits::{
     DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX, OUTPUT_BYTES_MAX,
 };
+use quorate_api::reply::ReplyCause;
 use quorate_api::{Args, ErrorCode, Reply, Spec};
 use quorate_engine::{Deferral, Engine, EngineError, Found, View};
 
@@ -354,7 +355,7 @@ impl Keyspace {
         fingerprint: u64,
     ) -> Result<Option<Reply>, EngineError> {
         if client.len() > IDEMPOTENCY_KEY_BYTES_MAX {
-            return Ok(Some(Reply::err("idempotency key exceeds maximum allowed size")));
+            return Ok(Some(ReplyCause::IdempotencyKeyTooLarge.reply()));
         }
         once::before(&self.store, &system_space::once_key(client, sequence), fingerprint)
     }
@@ -533,8 +534,7 @@ pub(crate) fn refusal(db: u8, spec: &Spec, args: Args<'_>) -> Option<Reply> {
     let has_long_key =
         if spec.has_single_key() { too_long(1) } else { spec.key_positions(args).any(too_long) };
     if has_long_key {
-        let text = format!("key exceeds maximum allowed size ({KEY_BYTES_MAX} bytes)");
-        return Some(Reply::err(text));
+        return Some(ReplyCause::ExecutedKeyTooLarge.reply());
     }
     None
 }

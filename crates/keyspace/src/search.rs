@@ -6,8 +6,8 @@
 //! therefore affects the speed of a search, but never its result.
 //!
 //! The memory estimate of a write omits its queue records, which is why only a few indexes may
-//! cover one key. The replica checks the permissions for an index's keys, so these denials do not
-//! appear in ACL LOG or ACL DRYRUN.
+//! cover one key. Only the replica knows an index's prefixes, so the replica checks the permissions
+//! for the index's keys.
 
 mod candidates;
 mod content;
@@ -21,8 +21,9 @@ mod query;
 #[cfg(test)]
 mod tests;
 
+use quorate_api::reply::ReplyCause;
 use quorate_api::search::Request;
-use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
+use quorate_api::{Args, CommandId as Id, Reply};
 
 pub use self::drop_step::DropStep;
 pub use self::indexing::Indexing;
@@ -74,7 +75,5 @@ fn authorize(request: &Request<'_>, schema: &Schema) -> Result<(), Reply> {
     if request.permits(&schema.prefixes) {
         return Ok(());
     }
-    let text = "No permissions to access all keys of the index; the user needs a pattern such as \
-                ~prefix* for each of its prefixes";
-    Err(Reply::error(ErrorCode::NoPerm, text))
+    Err(ReplyCause::IndexNotPermitted.reply())
 }

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use quorate_api::command::missing;
+use quorate_api::error::cause::is_cluster_down;
 use quorate_api::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Error, ErrorCode, Reply, ReplyError};
 
@@ -22,7 +23,7 @@ pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
             ("BUSY", format!("nothing was changed: {reason}").into())
         }
         Error::NotApplied { reason, hint } => {
-            let word = if is_cluster_down(reason) { "CLUSTERDOWN" } else { "TRYAGAIN" };
+            let word = if is_cluster_down(error) { "CLUSTERDOWN" } else { "TRYAGAIN" };
             let text = match hint {
                 Some(hint) => format!("nothing was changed: {reason} (try {hint})"),
                 None => format!("nothing was changed: {reason}"),
@@ -39,14 +40,6 @@ pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
             ("CLUSTERDOWN", format!("nothing was changed, this node has stopped: {reason}").into())
         }
     }
-}
-
-/// True if an immediate retry on this node is pointless: there is no leader, or the node shuts
-/// down.
-fn is_cluster_down(reason: &str) -> bool {
-    ["no leader", "quorum", "majority", "no cluster", "shutting down"]
-        .iter()
-        .any(|sign| reason.contains(sign))
 }
 
 /// Appends `-WORD text` as one line, whatever `text` contains.

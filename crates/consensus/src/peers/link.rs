@@ -145,7 +145,7 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
             Err(error) => {
                 let text = error.to_string();
                 let is_trouble = match &error {
-                    DialError::Refused(reason) => !reason.starts_with(super::IN_A_SPLIT),
+                    DialError::Refused(_) => !error.is_caused_by_split(),
                     error => matches!(error, DialError::Stranger(_)),
                 };
                 if is_trouble && text != last_error {

@@ -1,8 +1,9 @@
 //! Provides the context of a write command, through which the handler reads and modifies keys at
 //! the timestamp of its log entry.
 
+use quorate_api::Kind;
 use quorate_api::limits::VALUE_BYTES_MAX;
-use quorate_api::{Kind, Reply};
+use quorate_api::reply::ReplyCause;
 use quorate_engine::EngineError;
 
 use crate::context::stop::Stop;
@@ -237,6 +238,6 @@ impl Applying<'_> {
         if bytes <= VALUE_BYTES_MAX {
             return Ok(());
         }
-        Err(Reply::err("string exceeds maximum allowed size (proto-max-bulk-len)").into())
+        Err(ReplyCause::StringTooLarge.reply().into())
     }
 }

@@ -2,6 +2,7 @@
 
 use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::reply::ReplyCause;
 
 /// The bytes that `reply` holds besides itself.
 pub fn bytes_of(reply: &Reply) -> usize {
@@ -22,9 +23,7 @@ pub fn transaction_reply<E>(replies: impl Iterator<Item = Result<Reply, E>>) -> 
     let mut bounded = |reply: Reply| {
         let bytes = bytes_of(&reply);
         if bytes > 0 && kept_bytes > OUTPUT_BYTES_MAX {
-            return Reply::err(
-                "executed, but the replies of this transaction are too large; read less in it",
-            );
+            return ReplyCause::TransactionReplyTooLarge.reply();
         }
         kept_bytes += bytes;
         reply

@@ -7,6 +7,7 @@
 //! their number or total size exceeds a limit.
 
 use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_api::reply::ReplyCause;
 use quorate_api::{ErrorCode, Reply};
 use quorate_engine::EngineError;
 
@@ -102,8 +103,7 @@ pub(crate) fn before(
     }
     decoder.u64().ok_or_else(|| damaged("idempotency record"))?;
     if decoder.is_empty() {
-        let text = "this request has already taken effect; its reply was too large to be kept";
-        return Ok(Some(Reply::error(ErrorCode::Conflict, text)));
+        return Ok(Some(ReplyCause::ReplyNotStored.reply()));
     }
     let reply = reply_codec::decode(decoder.rest());
     reply.map(Some).ok_or_else(|| damaged("idempotency record"))

@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 
+use quorate_api::reply::ReplyCause;
 use quorate_api::versioned::{
     Compare, CompareOp, CompareTarget, DeleteRange, DeleteRangeResponse, LONG_TXN_FORMAT, Op,
     OpResponse, Put, PutResponse, RangeRequest, RangeResponse, Ranges, Refusal, Response as _, Txn,
@@ -201,10 +202,7 @@ fn reply(writer: &Writer<'_>, reply: Reply) -> Reply {
     if !writer.is_reply_too_large() {
         return reply;
     }
-    let revision = writer.state.revision;
-    Reply::err(format!(
-        "executed, up to revision {revision}, but the reply is too large; read less"
-    ))
+    ReplyCause::VersionedReplyTooLarge { revision: writer.state.revision }.reply()
 }
 
 /// `None` if the reply has become too large. The writes must go on all the same.

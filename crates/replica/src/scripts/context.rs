@@ -9,6 +9,7 @@ use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
 use quorate_api::namespace::Namespaces;
+use quorate_api::reply::ReplyCause;
 use quorate_api::scope::{Denial, FullScope, is_scoped_by_first_key};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_consensus::planted::{self, Planted};
@@ -174,8 +175,7 @@ impl ScriptContext {
         }
         let bytes: usize = words.iter().map(Bytes::len).sum();
         if bytes > COMMAND_BYTES_MAX || words.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
-            let text = "string exceeds maximum allowed size (proto-max-bulk-len)";
-            return Err(Reply::err(text));
+            return Err(ReplyCause::StringTooLarge.reply());
         }
         Ok(spec)
     }

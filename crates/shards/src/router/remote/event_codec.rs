@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_api::audit::{Record, Subject};
 use quorate_api::functions::Running;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::reply::ReplyCause;
 use quorate_api::{Answer, OwnedArgs, Reply};
 use quorate_keyspace::reply_codec;
 use quorate_keyspace::reply_size::bytes_of;
@@ -221,10 +222,7 @@ fn put_reply(out: &mut Vec<u8>, reply: &Reply) {
     let start = out.len();
     if !reply_codec::encode(reply, out, start + REPLY_BYTES_MAX) {
         out.truncate(start - 5);
-        return put_reply(
-            out,
-            &Reply::err("executed, but the reply is too large; read less at a time"),
-        );
+        return put_reply(out, &ReplyCause::RelayedReplyTooLarge.reply());
     }
     let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX).to_le_bytes();
     if let Some(prefix) = out.get_mut(start - 4..start) {
