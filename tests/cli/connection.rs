@@ -49,7 +49,7 @@ impl Operator {
         command
     }
 
-    fn run(&self, line: &str) -> Ended {
+    pub(crate) fn run(&self, line: &str) -> Ended {
         run_command(&mut self.command(line))
     }
 

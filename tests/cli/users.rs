@@ -43,3 +43,16 @@ fn administrators_cannot_lock_themselves_out() {
     operator.succeeds("user change default --enabled=false --user ada --password-file password");
     operator.fails("get greeting", "WRONGPASS");
 }
+
+#[test]
+fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
+    let operator = Operator::new();
+    let added = operator.succeeds("user add shop --preset application --prefix t[1]:");
+    operator.write("shop", &added.out);
+    let shell = "shell --user shop --password-file shop";
+    operator.succeeds(&format!("{shell} FT.CREATE own PREFIX 1 t[1]: SCHEMA a TEXT"));
+    operator.succeeds(&format!("{shell} FT.SEARCH own *"));
+    operator.succeeds(&format!("{shell} VKV.RANGE t[1]: TO t[1];"));
+    let other = operator.run(&format!("{shell} FT.CREATE other PREFIX 1 t1: SCHEMA a TEXT"));
+    assert!(format!("{other:?}").contains("NOPERM"), "{other:?}");
+}

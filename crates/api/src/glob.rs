@@ -7,6 +7,7 @@
 
 mod automaton;
 
+use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use self::automaton::{Automaton, ELEMENTS_MAX};
@@ -142,9 +143,37 @@ pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     pattern.get(..end).unwrap_or_default()
 }
 
+/// Returns the prefix of a pattern that matches exactly the texts with that prefix. Such a pattern
+/// is an [`escaped`] text followed by `*`.
+pub fn covered_prefix(pattern: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let plain = literal_prefix(pattern);
+    let mut prefix = Cow::Borrowed(plain);
+    let mut rest = pattern.get(plain.len()..)?;
+    while rest != b"*" {
+        if rest.starts_with(b"*") {
+            return None;
+        }
+        let (Element::Byte(byte), tail) = element(rest, |_, _| ())? else { return None };
+        prefix.to_mut().push(byte);
+        rest = tail;
+    }
+    Some(prefix)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_covers_a_prefix_only_if_its_one_wildcard_is_a_final_star() {
+        for prefix in ["", "a:", "t[1]:", "*", "a?b", "\\", "]"] {
+            let pattern = [escaped(prefix.as_bytes()), b"*".to_vec()].concat();
+            assert_eq!(covered_prefix(&pattern).as_deref(), Some(prefix.as_bytes()), "{prefix}");
+        }
+        for pattern in ["", "a", "a\\*", "a\\", "a*b", "*a*", "a?*", "a[bc]*", "a[*", "\\[a?*"] {
+            assert_eq!(covered_prefix(pattern.as_bytes()), None, "{pattern}");
+        }
+    }
 
     /// Redis' own algorithm. As in its strings, the byte after the end is 0.
     fn reference(pattern: &[u8], text: &[u8]) -> bool {

@@ -77,6 +77,8 @@ impl Access {
 struct KeyPattern {
     access: Access,
     pattern: Vec<u8>,
+    /// The prefix of the matching keys, if the pattern matches all keys with that prefix.
+    prefix: Option<Vec<u8>>,
 }
 
 /// Different patterns, in the order in which they were given.
@@ -102,7 +104,8 @@ impl Patterns {
             }),
             Err(nth) => {
                 self.sorted.insert(nth, self.all.len());
-                self.all.push(KeyPattern { access, pattern: pattern.to_vec() });
+                let prefix = glob::covered_prefix(pattern).map(Vec::from);
+                self.all.push(KeyPattern { access, pattern: pattern.to_vec(), prefix });
             }
         }
     }
@@ -435,6 +438,13 @@ impl Selector {
     pub(super) fn patterns(&self, access: Access) -> impl Iterator<Item = &[u8]> {
         let some = self.keys.iter().filter(move |it| it.access.covers(access));
         self.all_keys.then_some(b"*".as_slice()).into_iter().chain(some.map(|it| &*it.pattern))
+    }
+
+    /// Returns the prefixes under which one pattern grants `access` to every key.
+    pub(super) fn prefixes(&self, access: Access) -> impl Iterator<Item = &[u8]> {
+        let some = self.keys.iter().filter(move |it| it.access.covers(access));
+        let some = some.filter_map(|it| it.prefix.as_deref());
+        self.all_keys.then_some(b"".as_slice()).into_iter().chain(some)
     }
 
     pub(super) fn names_key(&self, key: &[u8]) -> bool {

@@ -387,9 +387,7 @@ impl User {
     pub fn searchable_prefixes(&self, spec: &'static Spec, args: Args<'_>) -> Vec<&[u8]> {
         let access = Access { reads: true, writes: spec.is_write() };
         let selectors = self.selectors().filter(|it| it.denial(spec, None, args).is_none());
-        let patterns = selectors.flat_map(|selector| selector.patterns(access));
-        let prefixes = patterns.filter_map(|pattern| pattern.strip_suffix(b"*"));
-        prefixes.filter(|prefix| crate::glob::literal_prefix(prefix) == *prefix).collect()
+        selectors.flat_map(|selector| selector.prefixes(access)).collect()
     }
 
     /// Returns true if the user may subscribe to `channel`, which is a pattern if `is_pattern` is

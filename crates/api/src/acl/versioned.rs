@@ -100,8 +100,8 @@ impl Reach<'_> {
 
     /// True if the user has `access`, which is [`READ`] or [`WRITE`], to all of `range`.
     fn covers(&self, range: &KeyRange, access: Access) -> bool {
-        let fits = |pattern| match prefix_of(pattern) {
-            Some(prefix) => range.is_within(prefix),
+        let fits = |pattern| match glob::covered_prefix(pattern) {
+            Some(prefix) => range.is_within(&prefix),
             None => range.is_single() && glob::matches(pattern, &range.key),
         };
         if self.patterns(access).any(fits) || self.of_roles(access).any(|it| it.covers(range)) {
@@ -109,18 +109,13 @@ impl Reach<'_> {
         }
         let [readable, writable] = &self.merged;
         let merge = || {
-            let prefixes = self.patterns(access).filter_map(prefix_of);
-            let prefixes = prefixes.map(|prefix| KeyRange::prefix(prefix.to_vec()));
+            let prefixes = self.patterns(access).filter_map(glob::covered_prefix);
+            let prefixes = prefixes.map(|prefix| KeyRange::prefix(prefix.into_owned()));
             prefixes.chain(self.of_roles(access).flat_map(Ranges::iter)).collect()
         };
         !range.is_single()
             && if access.writes { writable } else { readable }.get_or_init(merge).covers(range)
     }
-}
-
-/// Only a pattern of the form `prefix*` stands for a range.
-fn prefix_of(pattern: &[u8]) -> Option<&[u8]> {
-    pattern.strip_suffix(b"*").filter(|prefix| !prefix.iter().any(|byte| b"*?[\\".contains(byte)))
 }
 
 impl User {
