@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use quorate_client::progress::say;
 use quorate_client::redis::connection::text;
 use quorate_client::redis::{Cluster, unexpected};
 use quorate_client::shown;
@@ -44,11 +45,20 @@ impl User {
         rules.filter_map(|rule| Some(rule.split_once('~')?.1.to_owned())).collect()
     }
 
-    /// Returns the name of the preset that has exactly the rules of this user.
-    fn preset(&self) -> Option<&'static str> {
+    /// Returns the preset from which this or an earlier release has created this user's rules.
+    fn find_preset(&self) -> Option<(&'static str, Preset)> {
         let (patterns, rules) = (self.patterns(), self.rules.join(" "));
-        let found = Preset::NAMES.into_iter().find(|(_, it)| it.rules(&patterns) == rules);
-        found.map(|(name, _)| name)
+        Preset::NAMES.into_iter().find(|(_, preset)| preset.has_created(&patterns, &rules))
+    }
+
+    fn preset(&self) -> Option<&'static str> {
+        self.find_preset().map(|(name, _)| name)
+    }
+
+    /// Returns true if the user's preset has changed since it was applied.
+    fn has_outdated_preset(&self) -> bool {
+        let is_outdated = |preset: Preset| preset.rules(&self.patterns()) != self.rules.join(" ");
+        self.find_preset().is_some_and(|(_, preset)| is_outdated(preset))
     }
 
     fn row(&self) -> Vec<String> {
@@ -88,5 +98,45 @@ pub(super) fn show(users: &[User], output: Output, out: &mut dyn Write) -> Resul
         return Ok(writeln!(out, "{:#}", json!({ "users": users }))?);
     }
     let rows = Vec::from_iter(users.iter().map(User::row));
-    Ok(writeln!(out, "{}", table::lines(&["NAME", "LOGIN", "PERMISSIONS"], &rows).join("\n"))?)
+    writeln!(out, "{}", table::lines(&["NAME", "LOGIN", "PERMISSIONS"], &rows).join("\n"))?;
+    let outdated = users.iter().filter(|user| user.has_outdated_preset());
+    let outdated = Vec::from_iter(outdated.map(|user| shown::plain(user.name.as_bytes())));
+    if !outdated.is_empty() {
+        say(&format!(
+            "note: these users have the preset of an earlier version: {}. To update a user, apply \
+             its preset again with `quorate user change`",
+            outdated.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_users_that_version_0_5_created_from_presets_are_still_recognized() {
+        let application = "&* +@all -@admin -flushall -swapdb +role +cluster|replicas \
+            +cluster|slaves +client|list +@versioned -vkv.import";
+        let within_prefix =
+            "-flushdb -function|load -function|delete -function|flush -function|restore";
+        let reader = "&* -@all +@read +@connection +@transaction +cluster -@admin +info +time \
+            +role +cluster|replicas +cluster|slaves +eval_ro +evalsha_ro +fcall_ro +subscribe \
+            +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
+            +vkv.changes";
+        let current = Preset::Application.rules(&["shop:*".to_owned()]);
+        for (rules, preset, is_outdated) in [
+            (format!("~* {application}"), Some("application"), true),
+            (format!("~shop:* {application} {within_prefix}"), Some("application"), true),
+            (format!("%R~* {reader}"), Some("reader"), true),
+            ("~* &* +@all".to_owned(), Some("admin"), false),
+            (current, Some("application"), false),
+            (format!("~shop:* {application}"), None, false),
+        ] {
+            let user = User::parse(&format!("user ann on sanitize-payload {rules}")).unwrap();
+            let found = (user.preset(), user.has_outdated_preset());
+            assert_eq!(found, (preset, is_outdated), "{rules}");
+        }
+    }
 }

@@ -2,18 +2,46 @@
 
 use quorate_api::glob;
 
+/// The command rules of the presets in one version of Quorate.
+struct Definition {
+    application: &'static str,
+    /// Added to `application` if the user is restricted to key prefixes.
+    within_prefix: &'static str,
+    reader: &'static str,
+}
+
 /// Denying `@dangerous` would break common libraries: job queues call INFO and KEYS, and Django
 /// clears its cache with FLUSHDB. Of `@admin`, Sentinel clients need ROLE, Cluster clients list the
-/// replicas, and job queues find their workers with CLIENT LIST.
-const APPLICATION: &str = "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
-                           +client|list +@versioned -vkv.import";
-/// Denies the commands that affect other applications regardless of key patterns.
-const WITHIN_PREFIX: &str =
-    " -flushdb -function|load -function|delete -function|flush -function|restore";
-const READER: &str = "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role \
-                      +cluster|replicas +cluster|slaves +eval_ro +evalsha_ro +fcall_ro +subscribe \
-                      +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
-                      +vkv.changes";
+/// replicas, job queues find their workers with CLIENT LIST, and programs that use JSON or search
+/// check MODULE LIST at startup. The dashboard sends ACL WHOAMI.
+///
+/// `within_prefix` denies the commands that affect other applications regardless of key patterns.
+const CURRENT: Definition = Definition {
+    application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
+                  +client|list +module|list +@versioned -vkv.import",
+    within_prefix: " -flushdb -function|load -function|delete -function|flush -function|restore \
+                    -function|kill -script|flush -script|kill",
+    reader: "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role \
+             +cluster|replicas +cluster|slaves +module|list +acl|whoami +eval_ro +evalsha_ro \
+             +fcall_ro +subscribe +psubscribe +ssubscribe +unsubscribe +punsubscribe \
+             +sunsubscribe +vkv.range +vkv.changes",
+};
+
+/// The definitions of earlier releases. A cluster stores only a user's rules, so the users that
+/// these releases have created are recognized by these exact texts.
+const EARLIER: [Definition; 1] = [
+    // 0.5.0
+    Definition {
+        application: "+@all -@admin -flushall -swapdb +role +cluster|replicas +cluster|slaves \
+                      +client|list +@versioned -vkv.import",
+        within_prefix: " -flushdb -function|load -function|delete -function|flush \
+                        -function|restore",
+        reader: "-@all +@read +@connection +@transaction +cluster -@admin +info +time +role \
+                 +cluster|replicas +cluster|slaves +eval_ro +evalsha_ro +fcall_ro +subscribe \
+                 +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
+                 +vkv.changes",
+    },
+];
 
 /// A predefined set of permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,10 +57,20 @@ impl Preset {
 
     /// Returns the rules for the keys that match `patterns`, separated by spaces.
     pub(super) fn rules(self, patterns: &[String]) -> String {
+        self.rules_in(&CURRENT, patterns)
+    }
+
+    /// Returns true if this or an earlier release gives `rules` to a user with this preset.
+    pub(super) fn has_created(self, patterns: &[String], rules: &str) -> bool {
+        let mut definitions = [&CURRENT].into_iter().chain(&EARLIER);
+        definitions.any(|definition| self.rules_in(definition, patterns) == rules)
+    }
+
+    fn rules_in(self, definition: &Definition, patterns: &[String]) -> String {
         let (access, commands, denied) = match self {
-            Self::Application if patterns == ["*"] => ("~", APPLICATION, ""),
-            Self::Application => ("~", APPLICATION, WITHIN_PREFIX),
-            Self::Reader => ("%R~", READER, ""),
+            Self::Application if patterns == ["*"] => ("~", definition.application, ""),
+            Self::Application => ("~", definition.application, definition.within_prefix),
+            Self::Reader => ("%R~", definition.reader, ""),
             Self::Admin => return "~* &* +@all".to_owned(),
         };
         let keys = Vec::from_iter(patterns.iter().map(|pattern| format!("{access}{pattern}")));
@@ -54,22 +92,30 @@ pub(super) fn pattern(prefix: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::OwnedArgs;
     use quorate_api::acl::User;
-    use quorate_api::{OwnedArgs, command};
+    use quorate_api::command::{self, subcommand};
 
     use super::*;
 
     const DISCOVERY: &str = "HELLO 3,PING,SELECT 1,INFO,ROLE,COMMAND,READONLY,CLIENT SETNAME a,\
         CLIENT SETINFO lib-name a,CLUSTER SLOTS,CLUSTER NODES,CLUSTER SHARDS,CLUSTER INFO,\
-        CLUSTER REPLICAS a,SENTINEL MASTERS,SUBSCRIBE +switch-master,PSUBSCRIBE [-+]sdown";
+        CLUSTER REPLICAS a,SENTINEL MASTERS,SUBSCRIBE +switch-master,PSUBSCRIBE [-+]sdown,\
+        MODULE LIST,ACL WHOAMI,COMMAND DOCS";
     const ADMINISTRATION: &str = "FLUSHALL,SWAPDB 0 1,CONFIG SET a b,ACL SETUSER a,ACL LIST,SYNC,\
         MONITOR,CLIENT KILL ID 1,CLIENT PAUSE 1,IMPORT END,VKV.IMPORT END";
 
-    fn check(preset: Preset, pattern: &str, allowed: &str, denied: &str) {
-        let (rules, mut user) = (preset.rules(&[pattern.to_owned()]), User::default());
+    fn user_with(rules: &str) -> User {
+        let mut user = User::default();
         for rule in rules.split(' ') {
             user.set(rule.as_bytes()).expect(rule);
         }
+        user
+    }
+
+    fn check(preset: Preset, pattern: &str, allowed: &str, denied: &str) {
+        let rules = preset.rules(&[pattern.to_owned()]);
+        let user = user_with(&rules);
         assert!(user.text().ends_with(rules.as_bytes()), "the list would not show {preset:?}");
         assert!(!user.may_back_up());
         for (lines, expected) in
@@ -103,11 +149,51 @@ mod tests {
 
     #[test]
     fn a_prefix_is_literal_and_protects_other_keys() {
-        let denied = "GET ab:1,SET b v,VKV.PUT b v,FLUSHDB,FUNCTION FLUSH";
+        let denied = "GET ab:1,SET b v,VKV.PUT b v,FLUSHDB,FUNCTION FLUSH,FUNCTION KILL,\
+            SCRIPT FLUSH,SCRIPT KILL";
         check(Preset::Application, &pattern("a?:").unwrap(), "SET a?:1 v", denied);
         for prefix in ["", "a +@all", "a:*"] {
             assert!(pattern(prefix).is_err(), "{prefix}");
         }
+    }
+
+    /// These commands change no other application's data, or check the prefixes themselves.
+    const REVIEWED: &str = "\
+        acl|cat acl|genpass acl|whoami auth client|caching client|consistency client|getname \
+        client|getredir client|id client|info client|list client|no-touch client|reply \
+        client|setinfo client|setname client|tracking client|trackinginfo \
+        cluster|countkeysinslot cluster|getkeysinslot cluster|info cluster|keyslot cluster|myid \
+        cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots command|count \
+        command|docs command|getkeys command|getkeysandflags command|info command|list discard \
+        echo exec ft.create ft.dropindex function|dump function|list function|stats hello info \
+        leader module|list multi ping psubscribe publish pubsub|channels pubsub|numpat \
+        pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe quit readonly \
+        readwrite reset role script|exists script|load select sentinel|ckquorum \
+        sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid \
+        sentinel|replicas sentinel|sentinels sentinel|slaves subscribe time unsubscribe unwatch \
+        vkv.lease vkv.txn wait waitaof xreadgroup";
+
+    /// Key patterns do not restrict a command without keys. If this test finds a new command that
+    /// can affect other applications, deny the command in `within_prefix`.
+    #[test]
+    fn each_command_without_keys_that_a_prefix_allows_was_reviewed() {
+        let user = user_with(&Preset::Application.rules(&["a:*".to_owned()]));
+        let mut allowed = Vec::new();
+        for spec in command::all() {
+            let mut lines = Vec::from_iter(subcommand::of(spec.id).map(|row| row.full_name()));
+            if lines.is_empty() && !spec.is_read() {
+                lines.push(spec.name.to_ascii_lowercase());
+            }
+            for line in lines.into_iter().filter(|line| !line.ends_with("|help")) {
+                let words = OwnedArgs::new(line.split('|').chain(["1"; 8]));
+                let has_keys = spec.key_positions(words.as_args()).next().is_some();
+                if !has_keys && user.check(spec, words.as_args()).is_ok() {
+                    allowed.push(line);
+                }
+            }
+        }
+        allowed.sort();
+        assert_eq!(allowed.join(" "), REVIEWED);
     }
 
     #[test]
