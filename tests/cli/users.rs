@@ -56,3 +56,34 @@ fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
     let other = operator.run(&format!("{shell} FT.CREATE other PREFIX 1 t1: SCHEMA a TEXT"));
     assert!(format!("{other:?}").contains("NOPERM"), "{other:?}");
 }
+
+#[test]
+fn a_dry_run_agrees_with_the_real_search_command_and_a_denial_is_logged() {
+    let operator = Operator::new();
+    for (name, preset) in [("shop", "application"), ("reports", "reader")] {
+        let added = operator.succeeds(&format!("user add {name} --preset {preset} --prefix shop:"));
+        operator.write(name, &added.out);
+    }
+    operator.succeeds("shell FT.CREATE hr PREFIX 1 hr: SCHEMA a TEXT");
+    operator.succeeds("shell FT.CREATE items PREFIX 1 shop: SCHEMA a TEXT");
+    for (user, command, is_denied) in [
+        ("shop", "FT.DROPINDEX hr DD", true),
+        ("shop", "FT.SEARCH hr *", true),
+        ("shop", "FT.INFO hr", true),
+        ("shop", "FT.CREATE all SCHEMA a TEXT", true),
+        ("shop", "FT.CREATE both PREFIX 2 shop: hr: SCHEMA a TEXT", true),
+        ("shop", "FT.CREATE own PREFIX 1 shop:a SCHEMA a TEXT", false),
+        ("shop", "FT.SEARCH missing *", false),
+        ("shop", "FT._LIST", false),
+        ("reports", "FT.SEARCH items *", false),
+        ("reports", "FT.DROPINDEX items", true),
+        ("shop", "FT.DROPINDEX items DD", false),
+    ] {
+        let dry = operator.succeeds(&format!("shell ACL DRYRUN {user} {command}")).out;
+        assert_eq!(dry.trim() != "OK", is_denied, "{user}: {command}: {dry}");
+        let real = operator.run(&format!("shell --user {user} --password-file {user} {command}"));
+        assert_eq!(format!("{real:?}").contains("NOPERM"), is_denied, "{command}: {real:?}");
+    }
+    let log = operator.succeeds("shell ACL LOG").out;
+    assert!(log.contains("search index"), "{log}");
+}

@@ -16,7 +16,7 @@ mod versioned;
 mod watch_rights;
 
 pub(crate) use denied::full_name;
-pub use denied::{Denied, IN_SCRIPT};
+pub use denied::{Denied, IN_SCRIPT, MissingPermission};
 pub use login::{LOGIN_WAIT_MAX, Logins, Way, catch_up_for_login};
 pub use proof::{Caller, Ended, Proof};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use quorate_api::acl::MissingPermission;
 use quorate_api::versioned::Refusal;
 use quorate_client::halt::Halt;
 use quorate_client::{advice, shown};
@@ -67,7 +68,9 @@ impl From<std::io::Error> for Failure {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let advice = match &refusal {
-            Refusal::PermissionDenied(why) if why.ends_with("' command") => {
+            Refusal::PermissionDenied(why)
+                if matches!(MissingPermission::of(why), MissingPermission::Command(_)) =>
+            {
                 "; grant this permission with the ACL rule +@versioned, which +@all does not \
                  include"
             }

@@ -10,6 +10,7 @@ mod restore;
 mod script;
 
 use quorate_api::functions::{NOT_FOUND, Running};
+use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
 use crate::words::is;
@@ -40,6 +41,9 @@ pub(crate) enum Finish {
     Plain,
     /// There is nothing to restore: this is the reply, unless the key exists.
     NotRestored(Reply),
+    /// The node has checked a user's access to a search index. This is the reply of ACL DRYRUN if
+    /// the access was denied.
+    DryRun(Reply),
 }
 
 /// Work that one turn of the connection may do for its client. See [`lcs::CELLS_MAX`].
@@ -91,6 +95,7 @@ impl Finish {
             Self::Restore
             | Self::Plain
             | Self::NotRestored(_)
+            | Self::DryRun(_)
             | Self::FunctionGone
             | Self::FunctionStats(_) => false,
         }
@@ -105,6 +110,13 @@ impl Finish {
     pub(crate) fn reply(&self, reply: Reply, budget: &mut LcsBudget) -> Reply {
         match (self, reply) {
             (Self::FunctionGone, reply) if reply == Reply::err(NOT_FOUND) => Reply::Ok,
+            (Self::DryRun(denial), Reply::Error(error))
+                if ReplyClass::of(&error) == Some(ReplyClass::IndexDenied) =>
+            {
+                denial.clone()
+            }
+            // A dry run reports only missing permissions, and not a missing index.
+            (Self::DryRun(_), _) => Reply::Ok,
             (_, Reply::Error(error)) => Reply::Error(error),
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),
             (Self::FunctionDump, reply) => function::dumped(reply),

@@ -1,7 +1,7 @@
 //! Defines the reasons for which an ACL check denies a command, and formats them as Redis does.
 
 use crate::command::subcommand;
-use crate::{Args, ErrorCode, Reply, Spec};
+use crate::{Args, ErrorCode, Reply, ReplyError, Spec};
 
 /// The prefix of the error that a script receives when the ACL denies one of its calls. The text of
 /// [`Denied::brief`] follows the prefix.
@@ -89,8 +89,60 @@ impl Denied {
     }
 }
 
+/// The kind of permission that the text of [`Denied::brief`] reports as missing. Only that text
+/// reaches a script's client, or a command-line tool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingPermission<'a> {
+    /// The permission to run this command, or one of its subcommands.
+    Command(&'a str),
+    /// The permission to access a channel.
+    Channel,
+    /// The permission to access a key.
+    Key,
+}
+
+impl<'a> MissingPermission<'a> {
+    /// Parses the text of [`Denied::brief`].
+    pub fn of(brief: &'a str) -> Self {
+        match brief.split_once(" to run the '") {
+            Some((_, rest)) => Self::Command(rest.split(['\'', '|']).next().unwrap_or(rest)),
+            None if brief.contains("access a channel") => Self::Channel,
+            None => Self::Key,
+        }
+    }
+
+    /// Returns the missing permission if `error` reports that a denial has ended a script.
+    pub fn in_script(error: &'a ReplyError) -> Option<Self> {
+        error.message.strip_prefix(IN_SCRIPT).map(Self::of)
+    }
+}
+
 /// The command's name in lower case, with its subcommand if it has one: `get`, or `client|id`.
 pub(crate) fn full_name(spec: &Spec, args: Args<'_>) -> String {
     let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
     row.map_or_else(|| spec.name.to_ascii_lowercase(), subcommand::Subcommand::full_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CommandId, OwnedArgs, command};
+
+    #[test]
+    fn the_missing_permission_is_recovered_from_each_released_text() {
+        let (spec, args) = (command::spec(CommandId::Client), OwnedArgs::new(["CLIENT", "LIST"]));
+        for (denied, text, missing) in [
+            (
+                Denied::Command,
+                "User ann has no permissions to run the 'client|list' command",
+                MissingPermission::Command("client"),
+            ),
+            (Denied::Key(1), "No permissions to access a key", MissingPermission::Key),
+            (Denied::Channel(1), "No permissions to access a channel", MissingPermission::Channel),
+        ] {
+            assert_eq!(denied.brief(b"ann", spec, args.as_args()), text);
+            let error = ReplyError::from_spelled(format!("ERR ACL failure in script: {text}"));
+            assert_eq!(MissingPermission::in_script(&error), Some(missing));
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Implements the ACL command. Changes are replicated through the Raft log, while queries read this
 //! node's local state.
 
+mod dry_run;
 pub(crate) mod set_user;
 
 use std::rc::Rc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::acl::{self, DEFAULT_USER, Known, Rules, User};
 use quorate_api::audit::{Outcome, Record, Subject};
-use quorate_api::command::{self, CATEGORIES, Categories, Flags, subcommand};
+use quorate_api::command::{self, CATEGORIES, Categories, subcommand};
 use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
 use self::set_user::SetUser;
@@ -64,7 +65,7 @@ impl Session {
             b"CAT" => categories(args.get(2)),
             b"GENPASS" => self.make_password(args.get(2)),
             b"LOG" => self.denied_lately(args.get(2)),
-            b"DRYRUN" => self.dry_run(args).unwrap_or_else(|reply| reply),
+            b"DRYRUN" => return self.dry_run(of, args),
             b"LOAD" | b"SAVE" => Reply::err(
                 "There is no ACL file: the cluster keeps its users itself, and a change is on disk \
                  when it is answered",
@@ -238,23 +239,6 @@ impl Session {
             },
         };
         self.server.shared.denials.tell(count, self.server.env.clock.now(), &self.access)
-    }
-
-    fn dry_run(&self, args: Args<'_>) -> Result<Reply, Reply> {
-        let (name, command) = (args.at(2), args.at(3));
-        let Shown { name, user } = self
-            .user(name)
-            .ok_or_else(|| Reply::err(format!("User '{}' not found", shown(name))))?;
-        let spec = command::lookup(command).filter(|spec| !spec.flags.has(Flags::INTERNAL));
-        let spec =
-            spec.ok_or_else(|| Reply::err(format!("Command '{}' not found", shown(command))))?;
-        let words = OwnedArgs::new(args.iter_from(3));
-        let words = words.as_args();
-        super::subcommands::check(spec, words).1?;
-        Ok(match user.check(spec, words) {
-            Ok(()) => Reply::Ok,
-            Err(denied) => Reply::Bulk(denied.text(&name, spec, words).into()),
-        })
     }
 }
 

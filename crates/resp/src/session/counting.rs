@@ -25,7 +25,7 @@ impl Session {
                 self.server.counters.calls.begin(of);
                 self.meter.answered(of);
                 if let Reply::Error(error) = reply {
-                    self.note_script_denial(error);
+                    self.note_replica_denial(error);
                     self.server.counters.count_reply(error);
                     self.server.counters.calls.fail(of);
                 }
@@ -42,7 +42,7 @@ impl Session {
         let counters = &self.server.counters;
         let is_executed = match answer {
             Ok(Reply::Error(error)) => {
-                self.note_script_denial(error);
+                self.note_replica_denial(error);
                 counters.count_reply(error);
                 error.code != ErrorCode::Oom
             }

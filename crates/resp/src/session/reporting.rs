@@ -2,8 +2,9 @@
 //! audit log.
 
 use bytes::Bytes;
-use quorate_api::acl::{Denied, IN_SCRIPT};
+use quorate_api::acl::{Denied, MissingPermission};
 use quorate_api::audit::{Actor, Outcome, Record, Subject};
+use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
 
 use super::Session;
@@ -54,15 +55,30 @@ impl Session {
         self.server.audit.note(Outcome::Failed, || record.by(self.profile.actor()));
     }
 
-    /// Notes a denial if `error` says that one has ended a script. Scripts run on the leader, so
-    /// this text is all that the client's node learns.
+    /// Notes a denial if `error` reports one. The replica checks the permissions for a script's
+    /// calls and for a search index, so the error is all that the client's node learns.
     #[cold]
-    pub(super) fn note_script_denial(&self, error: &ReplyError) {
-        let Some(why) = error.message.strip_prefix(IN_SCRIPT) else { return };
-        let (reason, name) = match why.split_once(" to run the '") {
-            Some((_, rest)) => (Reason::Command, rest.split(['\'', '|']).next()),
-            None if why.contains("access a channel") => (Reason::Channel, None),
-            None => (Reason::Key, None),
+    pub(super) fn note_replica_denial(&self, error: &ReplyError) {
+        if let Some(missing) = MissingPermission::in_script(error) {
+            self.note_script_denial(missing);
+        } else if ReplyClass::of(error) == Some(ReplyClass::IndexDenied) {
+            self.note_index_denial();
+        }
+    }
+
+    /// Notes that the user may not access all keys of a search index.
+    fn note_index_denial(&self) {
+        self.note_denial(Reason::Key, self.context(), b"search index", &self.access.name());
+        self.server.audit.note(Outcome::Failed, || {
+            Record::new(Subject::Denial, "search").with(Reason::Key.word()).by(self.profile.actor())
+        });
+    }
+
+    fn note_script_denial(&self, missing: MissingPermission<'_>) {
+        let (reason, name) = match missing {
+            MissingPermission::Command(name) => (Reason::Command, Some(name)),
+            MissingPermission::Channel => (Reason::Channel, None),
+            MissingPermission::Key => (Reason::Key, None),
         };
         // A script can make up such an error, so only a name from the table is copied.
         let spec = name.and_then(|name| command::lookup(name.as_bytes()));
