@@ -15,6 +15,7 @@ mod demo;
 mod development_build;
 mod directory;
 mod drill;
+mod migration;
 mod newcomer;
 mod process;
 mod stopping;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use quorate_api::glob;
+use quorate_api::prefix::Prefix;
 use quorate_client::shown;
 use serde_json::{Value, json};
 
@@ -127,6 +128,30 @@ impl Selection {
         is_left_out
     }
 
+    /// Returns false if no imported key can have the prefix `other` in the cluster.
+    pub(crate) fn may_write_under(&self, other: &Prefix) -> bool {
+        let Self { mapping, skipped, .. } = self;
+        if mapping.source_database(other.db().into()).is_none() {
+            return false;
+        }
+        let added = mapping.prefix.as_bytes();
+        // A source key gets the prefix `other` if the key starts with these bytes.
+        let start = match other.bytes().strip_prefix(added) {
+            Some(start) => start,
+            None if added.starts_with(other.bytes()) => b"",
+            None => return false,
+        };
+        let may_match = |pattern: &String| {
+            let literal = glob::literal_prefix(pattern.as_bytes());
+            literal.starts_with(start) || start.starts_with(literal)
+        };
+        let skips_all = |pattern: &String| {
+            glob::covered_prefix(pattern.as_bytes()).is_some_and(|it| start.starts_with(&it))
+        };
+        (mapping.matches.is_empty() || mapping.matches.iter().any(may_match))
+            && !skipped.iter().any(skips_all)
+    }
+
     /// What an import that goes on must have again. Empty without any such flag.
     pub(crate) fn identity(&self) -> String {
         let mut flags = self.mapping.flags();
@@ -140,6 +165,33 @@ impl Selection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_import_reaches_a_cache_unless_a_flag_keeps_all_its_keys_away() {
+        let cache = Prefix::new(0, "cache:").unwrap();
+        let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+        // The destination of database 0, --add-prefix, --match and --skip.
+        for (database, prefix, matches, skipped, expected) in [
+            (None, "", "", "", true),
+            (Some(0), "", "", "", true),
+            (Some(5), "", "", "", false),
+            (None, "shop:", "", "", false),
+            (None, "ca", "", "", true),
+            (None, "cache:old:", "job:*", "", true),
+            (None, "", "job:* user:*", "", false),
+            (None, "", "job:* c*", "", true),
+            (None, "", "cache:a?", "", true),
+            (None, "ca", "job:*", "", false),
+            (None, "", "", "cache:*", false),
+            (None, "ca", "", "che*", false),
+            (None, "", "", "cache:a*", true),
+        ] {
+            let databases = BTreeMap::from_iter(database.map(|to| (0, to)));
+            let mapping = Mapping { databases, matches: list(matches), prefix: prefix.to_owned() };
+            let selection = Selection::new(mapping, list(skipped), false);
+            assert_eq!(selection.may_write_under(&cache), expected, "{selection:?}");
+        }
+    }
 
     #[test]
     fn a_prefix_is_taken_letter_by_letter_also_in_a_pattern() {

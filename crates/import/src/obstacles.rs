@@ -4,7 +4,7 @@
 use quorate_api::limits::DATABASES;
 use quorate_client::halt::Outcome;
 
-use super::mapping::Mapping;
+use super::mapping::{Mapping, Selection};
 use super::options::Options;
 use super::record::Record;
 use super::target::{Status, Target};
@@ -25,6 +25,31 @@ pub(crate) fn is_shared(options: &Options, target: &mut Target, status: &Status)
     Ok(options.selection.merges || other_keys(target, status, &Mapping::default())? > 0)
 }
 
+/// Returns an obstacle if the cluster could evict an imported key. A large collection is written in
+/// several steps, so an eviction between two steps would leave only a part of the collection.
+fn eviction(selection: &Selection, target: &mut Target) -> Outcome<Option<String>> {
+    let memory = target.info("memory")?;
+    let Some(policy) = memory.get("maxmemory_policy").filter(|it| *it != "noeviction") else {
+        return Ok(None);
+    };
+    let danger = "so the cluster could evict a partially copied collection";
+    let disable = format!(
+        "run CONFIG SET maxmemory-policy noeviction, and set the policy back to {policy} after \
+         the import"
+    );
+    let caches = if memory.get("has_cache_list").is_some() { target.caches()? } else { None };
+    // Without a cache list, the policy can evict any key.
+    let Some(caches) = caches.filter(|caches| !caches.is_empty()) else {
+        return Ok(Some(format!("eviction is enabled, {danger}; {disable}")));
+    };
+    Ok(caches.iter().find(|cache| selection.may_write_under(cache)).map(|cache| {
+        format!(
+            "eviction is enabled for the {cache}, which the import may write to, {danger}; avoid \
+             those keys with --db, --add-prefix, --match or --skip, or {disable}"
+        )
+    }))
+}
+
 /// A setting, or another import.
 pub(crate) fn in_cluster(
     options: &Options,
@@ -32,14 +57,8 @@ pub(crate) fn in_cluster(
     status: &Status,
     identity: &str,
 ) -> Outcome<Option<String>> {
-    if let Some(policy) =
-        target.info("memory")?.get("maxmemory_policy").filter(|it| *it != "noeviction")
-    {
-        return Ok(Some(format!(
-            "eviction is enabled, so the cluster could evict a partially copied collection; run \
-             CONFIG SET maxmemory-policy noeviction, and set the policy back to {policy} after \
-             the import"
-        )));
+    if let Some(why) = eviction(&options.selection, target)? {
+        return Ok(Some(why));
     }
     let unfinished = "the cluster has an unfinished import";
     let Some(Record { source, merges, spoiled, .. }) = &status.record else {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorate::address::Address;
 use quorate_api::limits::DATABASES;
+use quorate_api::prefix::Prefix;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::Cluster;
 use quorate_client::redis::connection::{
@@ -126,6 +127,20 @@ impl Target {
 
     pub(crate) fn info(&mut self, section: &str) -> Outcome<Info> {
         self.retry(|connection| connection.info(section))
+    }
+
+    /// Returns the cache list, or `None` if the node does not report it, like version 0.5.0.
+    pub(crate) fn caches(&mut self) -> Outcome<Option<Vec<Prefix>>> {
+        let prefix = |pair: &Value| match items(pair) {
+            [Value::Int(db), Value::Bulk(bytes)] => {
+                Prefix::new(u8::try_from(*db).ok()?, bytes.to_vec()).ok()
+            }
+            _ => None,
+        };
+        Ok(match self.retry(|it| it.call(&["IMPORT", "CACHES"]))? {
+            Value::Array(pairs) => pairs.iter().map(prefix).collect(),
+            _ => None,
+        })
     }
 
     /// The number of keys in the place of `mapping`, for each database that has some. Those in the

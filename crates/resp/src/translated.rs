@@ -32,6 +32,7 @@ pub(crate) enum Finish {
     Lcs(lcs::Lcs),
     Dump,
     Restore,
+    Caches,
     FunctionDump,
     /// A library that is gone already is no error.
     FunctionGone,
@@ -93,6 +94,7 @@ impl Finish {
         match self {
             Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
             Self::Restore
+            | Self::Caches
             | Self::Plain
             | Self::NotRestored(_)
             | Self::DryRun(_)
@@ -121,6 +123,7 @@ impl Finish {
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),
             (Self::FunctionDump, reply) => function::dumped(reply),
             (Self::FunctionStats(running), counts) => function::stated(running.as_deref(), counts),
+            (Self::Caches, reply) => import::caches(&reply),
             (Self::Dump, reply) => dump::reply(&reply),
             (Self::Restore, Reply::Nil) | (Self::NotRestored(_), Reply::Int(1)) => {
                 restore::busy_key()

@@ -245,7 +245,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Stores the progress of an import and suspends key expiration during it.",
             "subcommand [argument ...]",
         )
-        .sub(&["END", "HELP", "STATUS", "STEP"]),
+        .sub(&["CACHES", "END", "HELP", "STATUS", "STEP"]),
     Spec::data(Id::Object, "OBJECT", -2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .keys(2, 2, 1)

@@ -120,6 +120,7 @@ pub static SUBCOMMANDS: &[Subcommand] = &[
     row(Id::Function, "STATS", 2, "7.0.0", "", "Returns the function running on this node, and the number of libraries and functions.").flags(Flags::NO_SCRIPT).flags(Flags::ALLOW_BUSY).tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     row(Id::Hotkeys, "HELP", 2, "8.6.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),
     row(Id::Hotkeys, "TOP", -2, "0.3.0", "[count]", "Returns the keys that were used most often in the last 30 to 60 seconds, with estimates of how often.").flags(Flags::ADMIN).flags(Flags::ANYTIME).flags(Flags::NO_SCRIPT).tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
+    row(Id::Import, "CACHES", 2, "0.6.0", "", "Returns the database and the prefix of each entry in the cache list, whose keys could be evicted during an import.").flags(Flags::ADMIN).flags(Flags::NO_SCRIPT),
     row(Id::Import, "END", 2, "0.3.0", "", "Ends the current import and resumes key expiration. Keeps the imported data.").flags(Flags::ADMIN).flags(Flags::WRITE).flags(Flags::NO_SCRIPT),
     row(Id::Import, "HELP", 2, "0.3.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),
     row(Id::Import, "STATUS", 2, "0.3.0", "", "Returns the last step and position of the current import, and whether key expiration is suspended.").flags(Flags::ADMIN).flags(Flags::NO_SCRIPT),

@@ -1,5 +1,6 @@
 //! Translates each IMPORT subcommand into a separate node command.
 
+use quorate_api::prefix::Prefix;
 use quorate_api::{Args, CommandId, OwnedArgs, OwnedCall, Reply, Watch, command};
 
 use super::{Finish, Translation};
@@ -9,6 +10,7 @@ use crate::words::is;
 
 pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let id = match args.at(1) {
+        name if is(name, "CACHES") => CommandId::CacheList,
         name if is(name, "STATUS") => CommandId::ImportStatus,
         name if is(name, "STEP") => CommandId::ImportStep,
         name if is(name, "END") => CommandId::ImportEnd,
@@ -16,7 +18,22 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     };
     let spec = command::spec(id);
     let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
-    Ok(Translation { spec, args, finish: Finish::Plain })
+    let finish = if id == CommandId::CacheList { Finish::Caches } else { Finish::Plain };
+    Ok(Translation { spec, args, finish })
+}
+
+/// Converts the encoded cache list into pairs of a database and a prefix.
+pub(super) fn caches(reply: &Reply) -> Reply {
+    let prefixes = match reply {
+        Reply::Bulk(bytes) => Prefix::decode_all(bytes),
+        _ => None,
+    };
+    let Some(prefixes) = prefixes else {
+        return Reply::err("the node returned a malformed cache list; please report this bug");
+    };
+    let pair =
+        |it: &Prefix| Reply::Array(vec![Reply::Int(it.db().into()), Reply::bulk(it.bytes())]);
+    Reply::Array(prefixes.iter().map(pair).collect())
 }
 
 /// What a block with this translated command must watch: a step's block runs only after the step
