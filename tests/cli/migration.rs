@@ -15,3 +15,21 @@ fn an_import_is_refused_only_if_its_own_keys_could_be_evicted() {
     operator.succeeds("import dump.rdb --add-prefix shop:");
     assert!(operator.succeeds("get shop:greeting").out.contains("hello"));
 }
+
+#[test]
+fn an_import_of_a_backup_reports_what_it_omits_and_how_to_create_the_indexes() {
+    let operator = Operator::new();
+    let create = "FT.CREATE books ON HASH PREFIX 1 book: SCHEMA title TEXT";
+    operator.succeeds(&format!("shell {create}"));
+    operator.succeeds("user add shop --preset application");
+    operator.succeeds("cache add --prefix cache:");
+    operator.succeeds("backup create saved");
+    operator.succeeds("shell FLUSHALL");
+
+    let report = operator.succeeds("import saved --missing").out;
+    for note in
+        ["1 users were", "1 entries of the cache list were", "1 search indexes were", create]
+    {
+        assert!(report.contains(note), "{note}: {report}");
+    }
+}

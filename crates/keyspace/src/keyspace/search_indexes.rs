@@ -4,6 +4,9 @@ use quorate_api::namespace::Namespaces;
 use quorate_engine::EngineError;
 
 use super::Keyspace;
+use crate::layout::search_index::decode_slices;
+use crate::layout::space::damaged;
+use crate::layout::system_space;
 use crate::search::{self, Indexing};
 
 impl Keyspace {
@@ -27,6 +30,22 @@ impl Keyspace {
     /// Returns true if deleted documents may still have postings, which the next steps free.
     pub fn has_outdated_postings(&self) -> bool {
         self.store.indexes().own().any(|index| index.state.has_queue)
+    }
+
+    /// Returns the arguments of FT.CREATE for each index, starting with the index's name.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn index_definitions(&self) -> Result<Vec<Vec<Vec<u8>>>, EngineError> {
+        let mut definitions = Vec::new();
+        for index in self.store.indexes().own() {
+            let name = &index.schema.name;
+            let record = self.engine().get(system_space::index_schema_key(name).as_slice())?;
+            let record = record.ok_or_else(|| damaged("schema of a search index"))?.into_bytes();
+            let arguments = decode_slices(&record)?.into_iter().map(Vec::from);
+            definitions.push([name.clone()].into_iter().chain(arguments).collect());
+        }
+        Ok(definitions)
     }
 
     /// Returns the reason against splits that result in `namespaces`, if those splits would divide

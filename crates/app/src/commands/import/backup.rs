@@ -1,6 +1,8 @@
 //! Implements `quorate import` from a backup or a log archive. The command rebuilds the stored
 //! state locally, and then writes the keys to the cluster.
 
+mod omitted;
+
 use std::fs;
 use std::io::{self, Read, Seek as _, Write};
 use std::path::Path;
@@ -14,6 +16,7 @@ use quorate_offline::archive::Replay;
 use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
+use self::omitted::Omitted;
 use crate::commands::backup::input::{Input, Newest};
 use crate::commands::backup::state::{self, Scratch};
 use crate::commands::backup::{show_warnings, spans};
@@ -98,14 +101,14 @@ impl Read for Stoppable {
 /// The keys of a state, as an RDB file for each Raft group, one after the other.
 struct Written {
     file: fs::File,
-    /// Those that the files lack.
-    versioned_keys: u64,
+    omitted: Omitted,
     last_write_ms: u64,
 }
 
 impl Written {
     fn add(&mut self, group: &Replay) -> io::Result<()> {
-        self.versioned_keys += group.write_rdb(&mut self.file)?;
+        let versioned_keys = group.write_rdb(&mut self.file)?;
+        self.omitted.add(group, versioned_keys)?;
         self.last_write_ms = self.last_write_ms.max(group.header().timestamp_ms);
         Ok(())
     }
@@ -136,11 +139,8 @@ fn write_replayed(
     Ok((place.to_string(), built.root.header))
 }
 
-fn notes(versioned_keys: u64, tally: &Tally) -> Vec<String> {
-    let left_out = [(versioned_keys, "versioned keys"), (tally.libraries, "function libraries")];
-    let left_out = left_out.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| {
-        format!("{count} {what} were skipped; only a full `quorate backup restore` restores them")
-    });
+fn notes(omitted: &Omitted, tally: &Tally) -> Vec<String> {
+    let left_out = omitted.notes(tally.libraries);
     let none = "the backup contains no matching keys; `quorate backup list` shows the number of \
                 keys in each backup";
     (tally.keys == 0).then(|| none.to_owned()).into_iter().chain(left_out).collect()
@@ -165,15 +165,15 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
             "{failure}; use --spool-dir to choose another directory for temporary files"
         ))
     })?;
-    let mut written = Written { file, versioned_keys: 0, last_write_ms: 0 };
+    let mut written = Written { file, omitted: Omitted::default(), last_write_ms: 0 };
     let (source, header) = match target {
         Some(target) => write_replayed(layers, target, scratch, &mut written)?,
         None => write_backup(layers, scratch, &mut written)?,
     };
-    let Written { mut file, versioned_keys, last_write_ms } = written;
+    let Written { mut file, omitted, last_write_ms } = written;
     file.rewind().map_err(|error| within(scratch.parent, &error))?;
     let tally = cluster.take(&mut Stoppable(file, super::on_signals()?), &selection, mode)?;
-    let notes = notes(versioned_keys, &tally);
+    let notes = notes(&omitted, &tally);
     let mut facts = vec![
         ("source", Value::from(source)),
         ("cluster", header.cluster.to_string().into()),
