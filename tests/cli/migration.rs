@@ -33,3 +33,15 @@ fn an_import_of_a_backup_reports_what_it_omits_and_how_to_create_the_indexes() {
         assert!(report.contains(note), "{note}: {report}");
     }
 }
+
+#[test]
+fn an_export_with_a_json_document_says_that_the_server_needs_a_module() {
+    let operator = Operator::new();
+    let plain = operator.succeeds("export plain.rdb");
+    assert!(!plain.out.contains("JSON") && !plain.err.contains("JSON"), "{plain:?}");
+
+    operator.succeeds("shell JSON.SET order $ {}");
+    let json = operator.succeeds("export json.rdb");
+    assert!(json.out.contains("only with a JSON module: Redis since 7.0"), "{json:?}");
+    assert!(json.err.contains("key \"order\" of database 0 is a JSON document"), "{json:?}");
+}

@@ -116,7 +116,7 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
         .within(&addr));
     }
     passing.sink.flush().map_err(|error| unwritable(&error))?;
-    contents.servers.reasons().iter().for_each(|why| say(&format!("warning: {why}")));
+    contents.servers.warnings().iter().for_each(|why| say(&format!("warning: {why}")));
     Ok(contents)
 }
 
@@ -135,6 +135,7 @@ fn read(input: &mut Passing<'_>, target: Target) -> Result<Contents, quorate_rdb
         match item {
             Item::Key(key) => {
                 contents.keys += 1;
+                contents.servers.key(&key);
                 while let Some(piece) = reader.next_piece()? {
                     if let Piece::Entries(entries) = piece {
                         contents.servers.entries(&key, &entries);

@@ -8,7 +8,7 @@
 
 use quorate_api::backup::Target;
 use quorate_client::halt::key_name;
-use quorate_rdb::{Entry, Key, Quoted, Version};
+use quorate_rdb::{Entry, Key, Kind, Quoted, Version};
 use quorate_script::portable::Server::{self, Redis, Valkey};
 
 /// The releases that an export is for, in order.
@@ -36,6 +36,8 @@ pub(super) struct Servers {
     left: Vec<Server>,
     /// Why the others don't. Each reason has removed at least one.
     reasons: Vec<String>,
+    /// The first key that a server can load only with its JSON module.
+    json_key: Option<String>,
 }
 
 impl Servers {
@@ -50,7 +52,7 @@ impl Servers {
             Version::Redis(_) => ("Redis since 7.0, and Valkey", Redis(7, 0)..=Valkey(9, 1)),
         };
         let left = ALL.into_iter().filter(|server| range.contains(server)).collect();
-        Self { target, by_version, left, reasons: Vec::new() }
+        Self { target, by_version, left, reasons: Vec::new(), json_key: None }
     }
 
     /// Removes the servers for which `refusal` has a reason against `what`.
@@ -80,6 +82,16 @@ impl Servers {
         });
     }
 
+    pub(super) fn key(&mut self, key: &Key) {
+        // There is no wildcard, so that a new type must state which servers can load it.
+        match key.kind {
+            Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash | Kind::Stream => {}
+            Kind::Json => {
+                self.json_key.get_or_insert_with(|| key_name(key.db, &key.name));
+            }
+        }
+    }
+
     pub(super) fn entries(&mut self, key: &Key, entries: &[Entry]) {
         let Some(entry) = entries.iter().find(|entry| entry.has_disputed_length()) else { return };
         let is_for_old = self.target == Target::Redis7;
@@ -100,8 +112,15 @@ impl Servers {
         self.left.is_empty()
     }
 
-    pub(super) fn reasons(&self) -> &[String] {
-        &self.reasons
+    /// Explains why some servers cannot load the file.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let json = self.json_key.iter().map(|key| {
+            format!(
+                "a server without a JSON module (RedisJSON or valkey-json) rejects the whole file, \
+                 because {key} is a JSON document"
+            )
+        });
+        self.reasons.iter().cloned().chain(json).collect()
     }
 
     /// The error, if no server is left.
@@ -116,7 +135,13 @@ impl Servers {
 
     /// Those that load the file, in words.
     pub(super) fn loading(&self) -> String {
-        if self.reasons.is_empty() { self.by_version.to_owned() } else { listed(&self.left) }
+        let servers =
+            if self.reasons.is_empty() { self.by_version.to_owned() } else { listed(&self.left) };
+        if self.json_key.is_some() {
+            format!("only with a JSON module: {servers}")
+        } else {
+            servers
+        }
     }
 }
 
