@@ -34,6 +34,10 @@ impl Operator {
         operator
     }
 
+    pub(crate) fn addr(&self) -> &str {
+        &self.node.addr
+    }
+
     pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.home.path().join(name), text).unwrap();
     }

@@ -45,3 +45,18 @@ fn an_export_with_a_json_document_says_that_the_server_needs_a_module() {
     assert!(json.out.contains("only with a JSON module: Redis since 7.0"), "{json:?}");
     assert!(json.err.contains("key \"order\" of database 0 is a JSON document"), "{json:?}");
 }
+
+#[test]
+fn an_import_reports_that_the_source_publishes_keyspace_notifications() {
+    let (source, operator) = (Operator::new(), Operator::new());
+    let check = format!(
+        "import redis://{} --source-password-file password --scan --db 0:5 --check",
+        source.addr()
+    );
+    let setting = "CONFIG SET notify-keyspace-events xE";
+    let before = operator.succeeds(&check).out;
+    assert!(!before.contains("notify-keyspace-events"), "{before}");
+    source.succeeds(&format!("shell {setting}"));
+    let after = operator.succeeds(&check).out;
+    assert!(after.contains(setting), "{after}");
+}

@@ -50,6 +50,7 @@ mod routes;
 mod scan;
 mod search_indexes;
 mod servers;
+mod settings;
 mod sink;
 mod sketch;
 mod source;

@@ -10,7 +10,7 @@ use quorate_client::redis::connection::{Connection, Endpoint, items, text};
 use quorate_resp::Value;
 
 use super::options::Options;
-use super::search_indexes;
+use super::{search_indexes, settings};
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;
@@ -103,6 +103,7 @@ impl Servers {
             ));
         }
         notes.extend(search_indexes::note(&connection.call(&["FT._LIST"])?));
+        notes.extend(settings::notes(&mut connection)?);
         Ok(notes)
     }
 }
