@@ -14,6 +14,7 @@ pub(crate) mod stalls;
 pub(crate) mod votes;
 mod zones;
 
+use quorate_api::error::cause::Cause;
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Body, Change, Committed, Index, MemberChange, NodeId, ProposeError, Term};
@@ -107,7 +108,7 @@ impl Membership {
                 self.await_change(replica, PendingChange { index, term, awaits, reply_to, since });
             }
             Err(ProposeError::Busy) => {
-                respond(reply_to, Err(Error::not_applied(crate::shards::BUSY)));
+                respond(reply_to, Err(Cause::ChangeInProgress.error()));
             }
             Err(error) => respond(reply_to, Err(Error::not_applied(error.to_string()))),
         }

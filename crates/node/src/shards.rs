@@ -50,13 +50,6 @@ pub use quorate_replica::split::Stage;
 pub use reports::{ArchiveRow, Row, Table};
 pub use splits::{LearnerReport, SplitReport};
 
-/// The suffix of the error message for removing a node that is still a voter in a shard.
-pub const STILL_VOTES: &str = "still has a vote in a shard";
-/// The error message for a membership or layout change while an earlier change is uncommitted.
-///
-/// Nodes of other versions compare replies with this text, so it must not change.
-pub const BUSY: &str = "another change of members is under way; retry when it is done";
-
 /// The error message for a shard request in an unsharded cluster.
 pub const NO_SHARDS: &str = "the cluster has no shards";
 

@@ -1,7 +1,8 @@
 //! Validates requests to remove, demote or promote a member, and builds the membership changes.
 
+use quorate_api::error::cause::Cause;
 use quorate_api::limits::VOTERS_MAX;
-use quorate_api::{AdminReply, AdminRequest, Caution, Error};
+use quorate_api::{AdminReply, AdminRequest, Caution};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{DesiredRole, Member, Note};
@@ -9,7 +10,6 @@ use quorate_replica::members::{DesiredRole, Member, Note};
 use crate::membership::healing::is_spare;
 use crate::membership::votes::{check_majority_without, has_caught_up};
 use crate::outcome::{Outcome, refused};
-use crate::shards::STILL_VOTES;
 
 /// The leader's next action for an administrative request.
 pub(crate) enum Action {
@@ -37,8 +37,7 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
         return Action::Respond(refused(why));
     }
     if caution != Caution::Force && replica.is_needed_by_shards(node) {
-        let text = format!("{} {STILL_VOTES}", replica.name_of(node));
-        return Action::Respond(Err(Error::not_applied(text)));
+        return Action::Respond(Err(Cause::voter_in_shard(&replica.name_of(node))));
     }
     if node == replica.node() {
         let request = AdminRequest::Leave { member: member.to_owned(), caution };

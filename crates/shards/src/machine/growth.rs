@@ -32,7 +32,7 @@ pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
-use super::placement::{INSUFFICIENT_DISK, INSUFFICIENT_MEMORY};
+use super::placement::Shortage;
 use super::status::describe_layout;
 use super::{Machine, Work, quotas};
 use crate::member::REPORT_EVERY;
@@ -119,9 +119,9 @@ async fn request_splits(
     change: impl AsyncFn(&ClusterOverview) -> Result<Result<Layout, String>, Error>,
 ) -> Outcome {
     await_reports(env, root).await;
+    let is_of_space = |shortage: &Shortage| matches!(shortage, Shortage::Memory | Shortage::Disk);
     match change_layout(env, root, &change).await? {
-        AdminReply::Refused(why)
-            if why.contains(INSUFFICIENT_MEMORY) || why.contains(INSUFFICIENT_DISK) => {}
+        AdminReply::Refused(why) if Shortage::all_in(&why).iter().any(is_of_space) => {}
         reply => return Ok(reply),
     }
     env.clock.sleep(REPORT_TIMEOUT).await;

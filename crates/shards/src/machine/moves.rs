@@ -7,16 +7,17 @@
 
 use std::time::Duration;
 
+use quorate_api::error::cause::Cause;
 use quorate_api::placement::{Move, Wanted};
 use quorate_api::status::Role;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_node::shards::{BUSY, Layout, NO_SHARDS};
+use quorate_node::shards::{Layout, NO_SHARDS};
 
 use super::growth::{REPORT_TIMEOUT, await_reports};
 use super::overview::ClusterOverview;
-use super::placement::{Cluster, Eligibility, Host, Moment, NOT_REPORTED};
+use super::placement::{Cluster, Eligibility, Host, Moment, Shortage};
 use super::watchdog::Watchdog;
 use super::{Machine, Work, run_on};
 use crate::member::REPORT_EVERY;
@@ -55,7 +56,8 @@ impl Machine {
             before.hosts.iter().find(|(_, host)| is_unavailable(host) && host.is_unreported)
         {
             return Err(Error::not_applied(format!(
-                "{name} {NOT_REPORTED}; retry, or stop {name} to balance without it"
+                "{name} {}; retry, or stop {name} to balance without it",
+                Shortage::NotReported.text()
             )));
         }
         let lane = self.0.env.tasks.lane("placement");
@@ -104,8 +106,8 @@ impl Machine {
         let deadline = clock.now() + RETRY_TIMEOUT;
         loop {
             match self.root().administer(request.clone()).await {
-                Err(Error::NotApplied { reason, .. })
-                    if reason == BUSY && clock.now() < deadline => {}
+                Err(error)
+                    if Cause::ChangeInProgress.is_cause_of(&error) && clock.now() < deadline => {}
                 outcome => return outcome,
             }
             clock.sleep(REPORT_EVERY / 4).await;

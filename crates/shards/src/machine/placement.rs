@@ -23,10 +23,37 @@ use quorate_node::shards::ZoneSpread;
 const MEMBER_BYTES: u64 = 16 << 20;
 /// The disk space that an empty shard replica requires.
 const MEMBER_DISK_BYTES: u64 = 32 << 20;
-/// The reason why a node cannot receive a replica before it has sent its first status report.
-pub(super) const NOT_REPORTED: &str = "has not reported its status yet";
-pub(super) const INSUFFICIENT_MEMORY: &str = "has too little memory";
-pub(super) const INSUFFICIENT_DISK: &str = "has too little disk space";
+
+/// Why a node cannot store another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shortage {
+    NotReported,
+    Unreachable,
+    ShardCount,
+    Memory,
+    Disk,
+}
+
+impl Shortage {
+    const ALL: [Self; 5] =
+        [Self::NotReported, Self::Unreachable, Self::ShardCount, Self::Memory, Self::Disk];
+
+    /// The text that follows the node's name in a message.
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Self::NotReported => "has not reported its status yet",
+            Self::Unreachable => "is unreachable",
+            Self::ShardCount => "has the maximum number of shards per node",
+            Self::Memory => "has too little memory",
+            Self::Disk => "has too little disk space",
+        }
+    }
+
+    /// Returns the shortages that the refusal `message` reports for any node.
+    pub(super) fn all_in(message: &str) -> Vec<Self> {
+        Self::ALL.into_iter().filter(|shortage| message.contains(shortage.text())).collect()
+    }
+}
 
 /// Whether a node is eligible to vote in shards. The strings explain why the node is not eligible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,13 +165,13 @@ impl Host {
         // Each shard needs disk space for two snapshots and a Raft log of the minimum size.
         let disk_bytes = 2 * bytes + bytes / 4 + count * MEMBER_DISK_BYTES;
         let checks = [
-            (self.is_unreported, NOT_REPORTED),
-            (self.eligibility != Eligibility::Eligible, "is unreachable"),
-            (count > MACHINE_SHARDS_MAX as u64, "has the maximum number of shards per node"),
-            (kept_bytes > self.memory_bytes, INSUFFICIENT_MEMORY),
-            (disk_bytes > self.disk_bytes, INSUFFICIENT_DISK),
+            (self.is_unreported, Shortage::NotReported),
+            (self.eligibility != Eligibility::Eligible, Shortage::Unreachable),
+            (count > MACHINE_SHARDS_MAX as u64, Shortage::ShardCount),
+            (kept_bytes > self.memory_bytes, Shortage::Memory),
+            (disk_bytes > self.disk_bytes, Shortage::Disk),
         ];
-        checks.into_iter().find(|(has_failed, _)| *has_failed).map(|(_, why)| why)
+        checks.into_iter().find(|(has_failed, _)| *has_failed).map(|(_, shortage)| shortage.text())
     }
 }
 

@@ -8,8 +8,9 @@
 
 use std::time::Duration;
 
+use quorate_api::error::cause::Cause;
 use quorate_api::{AdminReply, AdminRequest, Caution, Error};
-use quorate_node::shards::{Layout, STILL_VOTES};
+use quorate_node::shards::Layout;
 
 use super::Machine;
 use super::overview::ClusterOverview;
@@ -40,7 +41,7 @@ async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
     let caution = Caution::KeepMajority;
     let leave = || machine.ask_root(AdminRequest::Leave { member: member.to_owned(), caution });
     match leave().await {
-        Err(Error::NotApplied { reason, .. }) if reason.ends_with(STILL_VOTES) => {}
+        Err(error) if Cause::VoterInShard.is_cause_of(&error) => {}
         outcome => return outcome,
     }
     if machine.current_overview().await?.has_placement() {

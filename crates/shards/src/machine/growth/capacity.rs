@@ -16,7 +16,7 @@ use quorate_node::shards::Layout;
 
 use super::target;
 use crate::machine::overview::{ClusterOverview, data_size};
-use crate::machine::placement::{Cluster, INSUFFICIENT_MEMORY, NOT_REPORTED, Shard};
+use crate::machine::placement::{Cluster, Shard, Shortage};
 
 pub(super) const DESPITE_EVICTION: &str = "even if all cache keys are evicted";
 
@@ -100,12 +100,13 @@ impl Capacity {
         }
         let shard = self.cluster.shards.get(&parent).unwrap_or(&self.root);
         self.cluster.machines_for_child(shard).map_err(|lacks| {
+            let shortages = Shortage::all_in(&lacks);
             let way_out = match (parent, self.has_placement) {
-                _ if lacks.contains(NOT_REPORTED) => "Retry in a moment",
-                _ if lacks.contains("is unreachable") && !lacks.contains(" has ") => {
+                _ if shortages.contains(&Shortage::NotReported) => "Retry in a moment",
+                _ if shortages == [Shortage::Unreachable] => {
                     "Bring the node back online, or replace it"
                 }
-                (ShardId::ROOT, _) if lacks.contains(INSUFFICIENT_MEMORY) => &format!(
+                (ShardId::ROOT, _) if shortages.contains(&Shortage::Memory) => &format!(
                     "Before the first split, every member stores all keys, so adding nodes does \
                      not help. Raise the memory limit while the cluster grows, with {}. If the \
                      hosts do not have that much memory, replace them with larger hosts, or with \
@@ -127,7 +128,7 @@ impl Capacity {
                  {lacks}. {way_out}",
                 parent.name()
             );
-            if shard.kept_bytes.is_some() && lacks.contains(INSUFFICIENT_MEMORY) {
+            if shard.kept_bytes.is_some() && shortages.contains(&Shortage::Memory) {
                 format!("{DESPITE_EVICTION}, {why}")
             } else {
                 why
