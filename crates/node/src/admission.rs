@@ -15,10 +15,8 @@ use crate::health::gossip::HealthReport;
 use crate::membership::formats::check_format;
 use crate::membership::handshake::Decision;
 use crate::membership::splits::is_unknown_learner;
-use crate::outcome::{
-    ANOTHER_MEMBER, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, SHUTTING_DOWN, parse_refusal,
-    refused,
-};
+use crate::outcome::{Outcome, refused};
+use crate::rejection::{PeerRejection, parse_refusal};
 use crate::{join_memory, take_over};
 
 /// The callbacks through which the peer transport asks this node to validate handshakes.
@@ -51,7 +49,7 @@ impl Admission for PeerAdmission {
         Box::pin(async move {
             loop {
                 let decision = {
-                    let driver = driver.upgrade().ok_or(SHUTTING_DOWN)?;
+                    let driver = driver.upgrade().ok_or(PeerRejection::ShuttingDown)?;
                     let driver = &mut *driver.borrow_mut();
                     if let Some(verdict) = check_take_over(driver, &hello) {
                         return verdict;
@@ -78,7 +76,9 @@ impl Admission for PeerAdmission {
                 };
                 match decision {
                     Decision::Accept => return Ok(()),
-                    Decision::Wait(registered) => registered.await.map_err(|_| SHUTTING_DOWN)??,
+                    Decision::Wait(registered) => {
+                        registered.await.map_err(|_| PeerRejection::ShuttingDown)??;
+                    }
                 }
             }
         })
@@ -109,7 +109,7 @@ impl Admission for PeerAdmission {
     }
 
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String> {
-        let driver = self.0.upgrade().ok_or(SHUTTING_DOWN)?;
+        let driver = self.0.upgrade().ok_or(PeerRejection::ShuttingDown)?;
         let driver = &mut *driver.borrow_mut();
         driver.membership.processes.check_duplicate(info.node, info)?;
         driver.membership.check_log(&mut driver.replica, info)?;
@@ -136,7 +136,9 @@ impl Admission for PeerAdmission {
         if driver.replica.is_across(by) || driver.replica.is_forking() {
             return;
         }
-        let is_another_node = reason == NOT_THAT_NODE || reason.starts_with(ANOTHER_MEMBER);
+        let cause = PeerRejection::of(reason);
+        let is_another_node =
+            matches!(cause, Some(PeerRejection::NotAMember | PeerRejection::AnotherMember));
         let trouble = match driver.replica.members().get(by) {
             Some(member) if is_another_node => {
                 format!(
@@ -147,10 +149,10 @@ impl Admission for PeerAdmission {
             Some(_) | None => format!("another member refuses this node: {reason}"),
         };
         driver.replica.turned_away(trouble);
-        if reason == REMOVED {
+        if cause == Some(PeerRejection::Removed) {
             driver.registration.was_removed(&mut driver.local);
         }
-        if let Some(by) = take_over::parse_refusal(reason) {
+        if let Some(PeerRejection::TakenOver(by)) = cause {
             fence_node(driver, by);
         }
     }
@@ -158,7 +160,7 @@ impl Admission for PeerAdmission {
     fn add_member(&self, info: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         let driver = self.0.upgrade();
         Box::pin(async move {
-            let driver = driver.ok_or(SHUTTING_DOWN)?;
+            let driver = driver.ok_or(PeerRejection::ShuttingDown)?;
             match add_member(&driver, info).await {
                 Ok(AdminReply::Refused(text)) => Err(text),
                 Ok(_) => Ok(()),
@@ -220,7 +222,7 @@ async fn admit_or_forward(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outco
     let forward_to = {
         let driver = &mut *driver.borrow_mut();
         if driver.replica.group().is_none() || driver.replica.is_forking() {
-            return refused(IN_NO_CLUSTER);
+            return refused(PeerRejection::InNoCluster);
         }
         if let Some(reason) = take_over::refusal(&driver.local, &driver.replica, info.cluster) {
             return refused(reason);

@@ -7,7 +7,7 @@ use quorate_consensus::peers::DialError;
 use quorate_replica::Replica;
 
 use crate::config::{Config, JoinMode};
-use crate::outcome::is_permanent_refusal;
+use crate::rejection::is_permanent_refusal;
 
 /// The results of this node's latest attempts to join a cluster.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::driver::Driver;
 use crate::membership::joins::MEMBER_WITH_SAME_NAME;
 use crate::node::Node;
-use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, REMOVED};
+use crate::rejection::PeerRejection;
 
 /// The pause between two attempts to join.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_millis(300);
@@ -33,20 +33,26 @@ pub(crate) async fn request_join(node: &Node, addr: &str) -> Result<(), DialErro
         Some(info) => request_join_as(node, addr, info).await,
         None => request_join_own_group(node, addr).await,
     };
-    match &result {
+    match rejection(&result) {
         _ if planted::is(Planted::UnforkedIgnoresRemoval)
             && node.with(|it| it.replica.is_forking()) => {}
-        Err(DialError::Refused(reason)) if reason == REMOVED => {
+        Some((PeerRejection::Removed, _)) => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
         }
         // Stop the node: its name belonged to a former member, so no retry can succeed. Most other
         // rejections are temporary.
-        Err(DialError::Refused(reason)) if reason.contains(NAMES_ARE_FOR_LIFE) => {
+        Some((PeerRejection::NameRetired, reason)) => {
             node.driver.borrow_mut().stop(format!("{addr} refused to add this node: {reason}"));
         }
-        Err(_) | Ok(()) => {}
+        Some(_) | None => {}
     }
     result
+}
+
+/// Returns the cause and the text of a join request's rejection, if the cause is known.
+fn rejection(result: &Result<(), DialError>) -> Option<(PeerRejection, &str)> {
+    let Err(DialError::Refused(reason)) = result else { return None };
+    Some((PeerRejection::of(reason)?, reason))
 }
 
 /// The handshake with which a learner in a shard split asks to join the parent group. Returns
@@ -60,7 +66,7 @@ fn info_for_open_split(driver: &mut Driver) -> Option<NodeInfo> {
 
 async fn request_join_own_group(node: &Node, addr: &str) -> Result<(), DialError> {
     let result = node.peers.ask(addr, Purpose::Join).await.map(drop);
-    if matches!(&result, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
+    if matches!(rejection(&result), Some((PeerRejection::NameTaken, _)))
         && node.with(|driver| driver.local.config.replace_lost)
     {
         return request_replacement(node, addr).await;

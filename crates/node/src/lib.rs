@@ -36,6 +36,7 @@ mod outcome;
 mod presentation;
 mod pubsub;
 mod registration;
+mod rejection;
 mod requests;
 mod session;
 pub mod shards;

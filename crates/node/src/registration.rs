@@ -18,7 +18,7 @@ use crate::identity::Identity;
 use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
 use crate::membership::addresses::AddressBook;
-use crate::outcome::NOT_THAT_NODE;
+use crate::rejection::PeerRejection;
 use crate::shards::directories::{self, Role};
 use crate::start::start_group;
 
@@ -78,7 +78,7 @@ impl Registration {
         hello: &Hello,
     ) -> Result<Registered, String> {
         if hello.to_instance != local.identity.instance || hello.to.0 == 0 {
-            return Err(NOT_THAT_NODE.to_owned());
+            return Err(PeerRejection::NotAMember.into());
         }
         self.check_pledge(local, hello.info.cluster)?;
         if hello.to <= local.identity.lost_node {

@@ -30,6 +30,7 @@ use self::calls::Calls;
 use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::registration::Registration;
+use crate::rejection::PeerRejection;
 
 /// The interval between rounds of take-over notifications.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,15 +43,6 @@ const SLOW_ROUNDS: u64 = 60;
 /// standby may have taken over as a new cluster, in which case the old cluster should not accept
 /// any writes.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The prefix of the rejection sent to a member of a cluster that was taken over. The new cluster's
-/// ID follows. Peers match on this text.
-const TAKEN_OVER: &str = "your cluster was taken over by cluster ";
-
-/// Extracts the new cluster's ID from a rejection message that announces a take-over.
-pub(crate) fn parse_refusal(reason: &str) -> Option<ClusterId> {
-    u64::from_str_radix(reason.strip_prefix(TAKEN_OVER)?, 16).ok().map(ClusterId)
-}
 
 /// The message for clients and the log after this node's cluster was taken over. It must contain
 /// "majority", which makes the Redis front-end reply with CLUSTERDOWN.
@@ -82,12 +74,12 @@ pub(crate) fn is_old(replica: &Replica, cluster: ClusterId) -> bool {
 pub(crate) fn refusal(local: &LocalNode, replica: &Replica, cluster: ClusterId) -> Option<String> {
     let own = local.identity.cluster;
     match local.identity.taken_over_by {
-        // A shard member avoids the `TAKEN_OVER` prefix, which would make the peer persist the
+        // A shard member avoids `PeerRejection::TakenOver`, which would make the peer persist the
         // take-over. The peer must learn of the take-over through its root group.
         None if local.of_root.is_taken_over => Some("its root group was taken over".to_owned()),
-        Some(by) if cluster == own => Some(format!("{TAKEN_OVER}{by}")),
+        Some(by) if cluster == own => Some(PeerRejection::TakenOver(by).into()),
         Some(by) => Some(format!("its cluster was taken over by cluster {by}")),
-        None => is_old(replica, cluster).then(|| format!("{TAKEN_OVER}{own}")),
+        None => is_old(replica, cluster).then(|| PeerRejection::TakenOver(own).into()),
     }
 }
 

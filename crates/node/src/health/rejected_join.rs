@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate_api::AdminReply;
 use quorate_env::Mono;
 
-use crate::outcome::{Outcome, REMOVED};
+use crate::outcome::Outcome;
+use crate::rejection::PeerRejection;
 
 /// How long a rejection is reported. A node that still waits to join renews it with each retry.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
@@ -24,8 +25,10 @@ impl RejectedJoin {
     /// Records the outcome of a join request from the node `name`.
     pub(crate) fn record(&mut self, name: String, outcome: &Outcome, now: Mono) {
         match outcome {
-            // `REMOVED` is how a member normally learns of its removal.
-            Ok(AdminReply::Refused(reason)) if reason != REMOVED => {
+            // This rejection is how a member normally learns of its removal.
+            Ok(AdminReply::Refused(reason))
+                if PeerRejection::of(reason) != Some(PeerRejection::Removed) =>
+            {
                 self.0 = Some(Rejection { name, reason: reason.clone(), at: now });
             }
             Ok(AdminReply::Done) if self.0.as_ref().is_some_and(|last| last.name == name) => {
@@ -53,7 +56,7 @@ mod tests {
         let mut last = RejectedJoin::default();
         last.record("n4".to_owned(), &refused("too small"), now);
         last.record("n5".to_owned(), &Ok(AdminReply::Done), now);
-        last.record("n6".to_owned(), &refused(REMOVED), now);
+        last.record("n6".to_owned(), &refused(PeerRejection::Removed), now);
         assert_eq!(last.describe(now).as_deref(), Some("n4 could not join: too small"));
         assert_eq!(last.describe(now + REPORTED_FOR), None);
         last.record("n4".to_owned(), &Ok(AdminReply::Done), now);

@@ -7,8 +7,8 @@ use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::formats::check_format;
 use crate::membership::splits::check_caller;
-use crate::outcome::{ANOTHER_MEMBER, REMOVED};
 use crate::registration::{Registered, Registration};
+use crate::rejection::PeerRejection;
 
 /// The result of a handshake that was not rejected.
 pub(crate) enum Decision {
@@ -50,16 +50,18 @@ impl Membership {
         // the intended node. If new nodes have taken the addresses of all members that the caller
         // knew, this response is its only way to learn of the removal.
         if self.is_gone(replica, info.node) {
-            return Err(REMOVED.to_owned());
+            return Err(PeerRejection::Removed.into());
         }
         if hello.to != replica.node() {
-            return Err(format!("{ANOTHER_MEMBER} {}, not {}", replica.node(), hello.to));
+            let cause = PeerRejection::AnotherMember;
+            return Err(format!("{cause} {}, not {}", replica.node(), hello.to));
         }
         // Two attempts to split off the same shard share a cluster ID and may reuse node IDs, so a
         // shard member also checks the data directory ID.
         if local.is_shard() && hello.to_instance != local.identity.instance {
             return Err(format!(
-                "{ANOTHER_MEMBER} {}, but with a different data directory than expected",
+                "{} {}, but with a different data directory than expected",
+                PeerRejection::AnotherMember,
                 replica.node()
             ));
         }

@@ -13,7 +13,8 @@ use crate::membership::Membership;
 use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
 use crate::membership::healing::forget;
-use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, refused, respond};
+use crate::outcome::{Outcome, refused, respond};
+use crate::rejection::PeerRejection;
 use crate::shards::directories::check_number;
 use crate::shards::has_placement;
 
@@ -80,13 +81,13 @@ impl Membership {
         // meantime.
         let is_known = namesake.is_some() || members.name_was_used(&info.name);
         if is_known && members.has_left(info.lost_node) {
-            return respond(reply_to, refused(REMOVED));
+            return respond(reply_to, refused(PeerRejection::Removed));
         }
         // The request comes from a removed member. Report the removal only once it is complete,
         // because the member then stops, and its vote may be needed until then.
         if members.has_left(info.node) {
             if self.is_gone(replica, info.node) {
-                return respond(reply_to, refused(REMOVED));
+                return respond(reply_to, refused(PeerRejection::Removed));
             }
             return respond(
                 reply_to,
@@ -104,9 +105,9 @@ impl Membership {
         // already validated the node.
         if members.name_was_used(&info.name) && !local.is_shard() {
             let text = format!(
-                "a node called {:?} has been a member before, and {NAMES_ARE_FOR_LIFE}; choose \
-                 another id",
-                info.name
+                "a node called {:?} has been a member before, and {}; choose another id",
+                info.name,
+                PeerRejection::NameRetired
             );
             return respond(reply_to, refused(text));
         }
@@ -240,8 +241,9 @@ impl Membership {
             let addr = if is_at_member_addr { "" } else { &info.peer_addr };
             let command = format!("quorate member replace {name} {addr}");
             return Err(refused(format!(
-                "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
-                 has lost its data, replace it with the new node: `{}`{}",
+                "{} {name:?} already; give the new node another id. If that member has lost its \
+                 data, replace it with the new node: `{}`{}",
+                PeerRejection::NameTaken,
                 command.trim_end(),
                 policy_hint(replica, old, info)
             )));

@@ -21,7 +21,8 @@ use tokio::sync::oneshot;
 use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::addresses::member_of;
-use crate::outcome::{NOT_THAT_NODE, Outcome, REMOVED, refused, respond};
+use crate::outcome::{Outcome, refused, respond};
+use crate::rejection::PeerRejection;
 use crate::shards::directories::cluster_of_shard;
 
 impl LocalNode {
@@ -94,7 +95,7 @@ pub(super) fn check_caller(
         caller.cluster == cluster_of_shard(local.root(), ShardId(local.identity.shard))
     };
     if local.is_shard() && replica.node().0 == 0 && !may_add {
-        return Err(NOT_THAT_NODE.to_owned());
+        return Err(PeerRejection::NotAMember.into());
     }
     Ok(())
 }
@@ -169,7 +170,7 @@ impl Membership {
         if info.node.0 != 0 {
             // The learner was removed before the split took effect, so its node must create a new
             // learner.
-            return respond(reply_to, refused(REMOVED));
+            return respond(reply_to, refused(PeerRejection::Removed));
         }
         let row = member_of(info, DesiredRole::StaysLearner);
         let earlier = replica.members().forking().find(|(_, it)| it.name == row.name);
