@@ -7,6 +7,7 @@ use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
 };
+use quorate_api::reply::ReplyCause;
 use quorate_api::{
     Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
@@ -293,7 +294,7 @@ impl Replica {
         // Watched keys count too, because they go into the same entry.
         let watched: usize = transaction.watches.iter().map(|watch| watch.key.len()).sum();
         if bytes + watched > COMMAND_BYTES_MAX {
-            return Some(Ok(Reply::err("transaction exceeds maximum allowed size")));
+            return Some(Ok(ReplyCause::TransactionTooLarge.reply()));
         }
         calls.iter().find_map(|call| {
             let (db, spec, args) = (call.db, call.spec, call.args.as_args());
@@ -363,16 +364,14 @@ impl Replica {
             return Some(Ok(Reply::error(ErrorCode::Oom, why)));
         }
         if args.iter_from(1).any(|arg| arg.len() > VALUE_BYTES_MAX) {
-            return Some(Ok(Reply::err(
-                "string exceeds maximum allowed size (proto-max-bulk-len)",
-            )));
+            return Some(Ok(ReplyCause::StringTooLarge.reply()));
         }
         if args.payload_bytes() > COMMAND_BYTES_MAX {
-            return Some(Ok(Reply::err("command exceeds maximum allowed size")));
+            return Some(Ok(ReplyCause::CommandTooLarge.reply()));
         }
         let mut keys = spec.key_positions(args);
         if keys.any(|at| args.at(at).len() > KEY_BYTES_MAX) {
-            return Some(Ok(Reply::err("key exceeds maximum allowed size (64 KiB)")));
+            return Some(Ok(ReplyCause::KeyTooLarge.reply()));
         }
         None
     }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::limits::KEY_BYTES_MAX;
+use quorate_api::reply::ReplyCause;
 use quorate_api::scope::matched_start;
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, CommandId as Id, Error, Reply};
@@ -78,7 +79,7 @@ impl ScatterGather {
         // Validate the key lengths first. Otherwise only the shard with the oversized key would
         // reject the command, and the other shards would still execute their parts.
         if keys.iter().any(|key| key.name.len() > KEY_BYTES_MAX) {
-            return Err(Reply::err("key exceeds maximum allowed size (64 KiB)"));
+            return Err(ReplyCause::KeyTooLarge.reply());
         }
         let merge = match work {
             Work::Transaction(transaction) => Merge::Transaction(CommandStarts::of(transaction)),
