@@ -19,6 +19,7 @@ mod json;
 mod list;
 pub mod missing;
 mod pubsub;
+mod routing;
 mod script;
 mod search;
 mod server;
@@ -35,6 +36,7 @@ mod versioned;
 pub use category::{CATEGORIES, Categories};
 pub use cost::Cost;
 pub use id::CommandId;
+pub use routing::{Merge, Routing, Timeout};
 pub(crate) use spec::stream_options;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 pub use upgrade::{format_refusal, needs_upgrade};
@@ -126,6 +128,17 @@ const fn index_by_id() -> [(u8, u8); id::COUNT] {
             assert!(
                 flags.has(Flags::STATED) || !flags.has(Flags::READ.with(Flags::WRITE)),
                 "a command on data must state its format and its cost: use Spec::data"
+            );
+            assert!(
+                !matches!(rows[row].routing, Routing::None)
+                    || !(rows[row].is_read() || rows[row].is_write()),
+                "a command on data must declare keys or state its routing"
+            );
+            assert!(
+                !flags.has(Flags::BLOCKING)
+                    || rows[row].timeout.is_some()
+                    || matches!(rows[row].routing, Routing::Root),
+                "a command that blocks in a shard must locate its timeout: use Spec::blocks_for"
             );
             index[id] = (family as u8 + 1, row as u8);
             row += 1;

@@ -1,24 +1,28 @@
 //! Determines the scope of a request in a sharded cluster, which is the part of the data that the
 //! request accesses (`docs/design/shards.md`).
 //!
-//! The router uses the scope to select a Raft group, and a script's calls are checked against the
-//! script's scope. The rules depend on the [namespaces](crate::namespace), but not on the number of
-//! shards. A spread namespace follows Redis Cluster, so a request that works with two shards works
-//! with any number.
+//! [`decide`] turns the [routing](Routing) of a request's commands into the decision that the
+//! router executes, and a script's calls are checked against the script's scope.
+//!
+//! The rules depend on the [namespaces](crate::namespace), but not on the number of shards. A
+//! spread namespace follows Redis Cluster, so a request that works with two shards works with any
+//! number.
 
 mod cache_writes;
 mod commands;
 mod compound;
+mod decision;
 mod errors;
 mod full;
 mod refused;
 
 pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
 pub use self::compound::Denial;
+pub use self::decision::{Decision, Recipients, Request, decide};
 pub use self::errors::{is_cross_slot, several_slots};
 pub use self::full::FullScope;
 pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};
-use crate::command::{Family, Keys};
+use crate::command::{self, Keys, Routing};
 use crate::namespace::SLOTS_ONLY;
 use crate::{Args, CommandId as Id, OwnedArgs, Reply, Session, Spec, Transaction};
 
@@ -78,79 +82,23 @@ pub enum Need<S = Scope> {
     AllShards,
 }
 
-/// How the need of a command is found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
-    /// By the keys that it names.
-    Keys,
-    /// By its keys, and by another database that it may name.
-    KeysAndDatabase,
-    /// By its keys, and by the patterns from which it makes more.
-    KeysAndPatterns,
-    /// By the key prefixes of the index that it creates.
-    IndexPrefixes,
-    /// It works on a whole database.
-    Database,
-    TwoDatabases,
-    /// Its first argument is a slot.
-    Slot,
-    AllShards,
-    Root,
-    Refused(&'static str),
-}
-
-/// `None` for a command that nobody has decided on.
-#[inline]
-fn rule(spec: &Spec) -> Option<Rule> {
-    Some(match spec.id {
-        Id::Move | Id::Copy => Rule::KeysAndDatabase,
-        Id::Sort | Id::SortRo => Rule::KeysAndPatterns,
-        Id::Dbsize | Id::Keys | Id::Scan | Id::Randomkey | Id::Flushdb | Id::KvList => {
-            Rule::Database
-        }
-        Id::Swapdb => Rule::TwoDatabases,
-        Id::SlotCount | Id::SlotKeys => Rule::Slot,
-        Id::Flushall | Id::ScriptLoad | Id::ScriptExists | Id::ScriptFlush => Rule::AllShards,
-        Id::FunctionList | Id::FunctionDump | Id::FunctionStats => Rule::Root,
-        Id::AlarmSet | Id::BackupRecord | Id::CacheList => Rule::Root,
-        Id::ImportStatus | Id::ImportStep => Rule::Root,
-        Id::ImportEnd => Rule::AllShards,
-        Id::FtCreate => Rule::IndexPrefixes,
-        Id::FtDropindex | Id::FtInfo | Id::FtList | Id::FtSearch => Rule::AllShards,
-        Id::StageBegin | Id::StagePut | Id::StagePublish | Id::StageDrop => OF_MEMBERS,
-        Id::ScriptKeep | Id::ScriptUsed | Id::FunctionPut | Id::AttemptRefused => OF_MEMBERS,
-        Id::MemoryLimit | Id::Evict => OF_MEMBERS,
-        Id::SharedList | Id::SharedDiff | Id::SharedCopy => OF_MEMBERS,
-        id if changes_shared(id) || spec.family == Family::Versioned => Rule::Root,
-        _ if spec.keys != Keys::NONE => Rule::Keys,
-        _ => return None,
-    })
-}
-
-const OF_MEMBERS: Rule = Rule::Refused("only a member sends it, to its own group");
-
 /// Returns true if the command changes state that shards copy from the root group: users,
 /// functions, and the settings for eviction and keyspace notifications.
 #[inline]
 pub fn changes_shared(id: Id) -> bool {
-    matches!(id, Id::AclPut | Id::AclDelete | Id::AclRoles | Id::KeyEvents | Id::EvictionSet)
-        || matches!(id, Id::CacheAdd | Id::CacheRemove)
-        || matches!(
-            id,
-            Id::FunctionLoad | Id::FunctionRestore | Id::FunctionDelete | Id::FunctionFlush
-        )
+    command::spec(id).routing == Routing::Shared
 }
 
 /// Returns true if the command accesses keys in the Redis databases. Intended only for commands
 /// that [`Need::of`] rejects.
 pub fn reaches_keys(spec: &Spec) -> bool {
-    spec.keys != Keys::NONE || matches!(spec.id, Id::Swapdb | Id::StagePublish | Id::FtCreate)
+    spec.keys != Keys::NONE || matches!(spec.routing, Routing::TwoDatabases | Routing::NewIndex)
 }
 
 /// Returns true if the router splits the command into parts when its keys hash to several slots.
 #[inline]
 pub fn is_divided(id: Id) -> bool {
-    matches!(id, Id::Mget | Id::JsonMget | Id::Exists | Id::Touch | Id::Del | Id::Unlink)
+    matches!(command::spec(id).routing, Routing::Divided(_))
 }
 
 /// True for a command that makes its transaction a block of an import.

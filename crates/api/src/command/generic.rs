@@ -1,6 +1,6 @@
 //! Declares the commands that operate on keys of any type or on whole databases.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
 /// The first cluster format with collections, and so with SORT.
 const SORTING: u64 = 2;
@@ -14,6 +14,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 1)
         .uses(&["RM delete"])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .routing(Routing::Divided(Merge::Sum))
         .doc(
             "1.0.0",
             "O(N) where N is the number of keys.",
@@ -26,6 +27,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 1)
         .uses(&["RM delete"])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .routing(Routing::Divided(Merge::Sum))
         .doc(
             "4.0.0",
             "O(1) for each key removed.",
@@ -38,6 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 1)
         .uses(&["RO"])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .routing(Routing::Divided(Merge::Sum))
         .doc(
             "1.0.0",
             "O(N) where N is the number of keys to check.",
@@ -56,6 +59,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 1)
         .uses(&["RO"])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .routing(Routing::Divided(Merge::Sum))
         .doc(
             "3.2.1",
             "O(N) where N is the number of keys.",
@@ -67,6 +71,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW update"])
+        .routing(Routing::CacheWrite)
         .doc(
             "1.0.0",
             "O(1)",
@@ -78,6 +83,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW update"])
+        .routing(Routing::CacheWrite)
         .doc(
             "2.6.0",
             "O(1)",
@@ -166,6 +172,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .copies()
         .keys(1, 2, 1)
         .uses(&["RO access", "OW update"])
+        .routing(Routing::KeysAndDatabase)
         .doc(
             "6.2.0",
             "O(N) where N is the size of the value.",
@@ -178,11 +185,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW access update"])
+        .routing(Routing::KeysAndDatabase)
         .doc("1.0.0", "O(1)", "Moves a key to another database.", "key db"),
     Spec::data(Id::Keys, "KEYS", 2, Family::Generic, Format(1), Cost::ByElements)
         .read()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
+        .routing(Routing::Database(Merge::Concatenate))
         .doc(
             "1.0.0",
             "O(N) where N is the number of keys in the database.",
@@ -192,6 +201,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Scan, "SCAN", -2, Family::Generic, Format(1), Cost::ByElements)
         .read()
         .tips(&["nondeterministic_output", "request_policy:special"])
+        .routing(Routing::Database(Merge::Scan))
         .doc(
             "2.8.0",
             "O(1) for every call; O(N) for a complete iteration.",
@@ -202,16 +212,19 @@ pub(super) const COMMANDS: &[Spec] = &[
         .read()
         .flags(Flags::RANDOM)
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
+        .routing(Routing::Database(Merge::RandomKey))
         .doc("1.0.0", "O(1)", "Returns a random key name from the database.", ""),
     Spec::data(Id::Dbsize, "DBSIZE", 1, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
+        .routing(Routing::Database(Merge::Sum))
         .doc("1.0.0", "O(1)", "Returns the number of keys in the database.", ""),
     Spec::data(Id::Flushdb, "FLUSHDB", -1, Family::Generic, Format(1), Cost::ByArguments)
         .write()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .routing(Routing::Database(Merge::First))
         .doc(
             "1.0.0",
             "O(1); the space is reclaimed later.",
@@ -222,6 +235,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .routing(Routing::AllShards(Merge::First))
         .doc(
             "1.0.0",
             "O(1); the space is reclaimed later.",
@@ -233,6 +247,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .renames()
         .fast()
         .flags(Flags::DANGEROUS)
+        .routing(Routing::TwoDatabases)
         .doc("4.0.0", "O(1)", "Swaps two databases.", "index1 index2"),
     Spec::data(Id::Import, "IMPORT", -2, Family::Generic, Format(3), Cost::ByValues)
         .write()
@@ -302,6 +317,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .uses(&["RO access", "OW update"])
         .category("set sortedset list")
         .flags(Flags::DANGEROUS)
+        .routing(Routing::KeysAndPatterns)
         .doc(
             "1.0.0",
             SORT_COMPLEXITY,
@@ -317,6 +333,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .uses(&["RO access"])
         .category("set sortedset list")
         .flags(Flags::DANGEROUS)
+        .routing(Routing::KeysAndPatterns)
         .doc(
             "7.0.0",
             SORT_COMPLEXITY,

@@ -1,7 +1,7 @@
 //! Declares the internal commands that Quorate needs in addition to the Redis commands. Clients
 //! cannot send internal commands over RESP.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Merge, Routing, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -82,14 +82,17 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::SlotCount, "SLOT.COUNT", 2, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Slot(Merge::Sum))
         .doc("0.3.0", "O(N)", "How many keys a hash slot has, for CLUSTER.", "slot"),
     Spec::data(Id::SlotKeys, "SLOT.KEYS", 3, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Slot(Merge::Truncate))
         .doc("0.3.0", "O(N)", "Keys of a hash slot, for CLUSTER.", "slot count"),
     Spec::data(Id::KvList, "KV.LIST", -6, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Database(Merge::Page))
         .doc(
             "0.3.0",
             "O(N)",
@@ -105,10 +108,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.2.0", "O(1)", "Begins a collection that has no key yet.", ""),
     Spec::data(Id::StagePut, "STAGE.PUT", 4, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.2.0", "O(N)", "Adds a piece to a staged collection.", "object number records"),
     Spec::data(
         Id::StagePublish,
@@ -123,6 +128,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     .counted_keys(9)
     .uses(&["OW update", "RO access"])
     .flags(Flags::INTERNAL)
+    .routing(Routing::OwnGroup)
     .doc(
         "0.2.0",
         "O(N) where N is the number of sources.",
@@ -132,10 +138,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::StageDrop, "STAGE.DROP", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.2.0", "O(1)", "Gives up a staged collection.", "object"),
     Spec::data(Id::AclPut, "ACL.PUT", 5, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc(
             "0.2.0",
             "O(N) where N is the length of the rules.",
@@ -145,10 +153,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::AclDelete, "ACL.DELETE", -2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc("0.2.0", "O(N)", "Deletes users.", "name [name ...]"),
     Spec::data(Id::AclRoles, "ACL.ROLES", -3, Family::Internal, Format(4), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc(
             "0.4.0",
             "O(N) where N is the number of roles, and of users that hold one.",
@@ -158,30 +168,37 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::AlarmSet, "ALARM.SET", 3, Family::Internal, Format(4), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Root)
         .doc("0.4.0", "O(1)", "Raises or disarms etcd's alarm NOSPACE.", "member raised"),
     Spec::data(Id::SharedList, "SHARED.LIST", 1, Family::Internal, Format(4), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.4.0", "O(N)", "Lists what a shard has copied from the root.", ""),
     Spec::data(Id::SharedDiff, "SHARED.DIFF", 2, Family::Internal, Format(4), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.4.0", "O(N)", "Compares the root with the list of a shard.", "list"),
     Spec::data(Id::SharedCopy, "SHARED.COPY", 2, Family::Internal, Format(4), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.4.0", "O(N)", "Gives a shard the changes of the root.", "difference"),
     Spec::data(Id::ImportStatus, "IMPORT.STATUS", 1, Family::Internal, Format(3), Cost::ByValues)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Root)
         .doc("0.3.0", "O(1)", "Returns the last step of the import that is under way.", ""),
     Spec::data(Id::ImportStep, "IMPORT.STEP", -4, Family::Internal, Format(3), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Root)
         .doc("0.3.0", "O(1)", "Stores a step of an import.", "previous step position [HOLD]"),
     Spec::data(Id::ImportEnd, "IMPORT.END", 1, Family::Internal, Format(3), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::AllGroups(Merge::First))
         .doc("0.3.0", "O(1)", "Forgets the import that is under way.", ""),
     Spec::data(
         Id::BackupRecord,
@@ -193,19 +210,23 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .write()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Root)
     .doc("0.3.0", "O(1)", "Replaces the record of backups.", "version not-before content"),
     Spec::data(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc("0.2.0", "O(1)", "Chooses which keyspace notifications are published.", "classes"),
     Spec::data(Id::ScriptLoad, "SCRIPT.LOAD", 2, Family::Internal, Format(2), Cost::ByElements)
         .write()
         .tried()
         .flags(Flags::INTERNAL)
+        .routing(Routing::AllGroups(Merge::First))
         .doc("0.1.0", "O(N)", "Checks a script and has it kept.", "script"),
     Spec::data(Id::ScriptKeep, "SCRIPT.KEEP", 4, Family::Internal, Format(2), Cost::ByValues)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.1.0", "O(1)", "Keeps a script under its SHA1.", "sha1 script origin"),
     Spec::data(
         Id::ScriptExists,
@@ -217,10 +238,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .read()
     .flags(Flags::INTERNAL)
+    .routing(Routing::AllGroups(Merge::And))
     .doc("0.1.0", "O(N)", "Whether there are scripts of these SHA1s.", "sha1 [sha1 ...]"),
     Spec::data(Id::ScriptFlush, "SCRIPT.FLUSH", 1, Family::Internal, Format(2), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::AllGroups(Merge::First))
         .doc("0.1.0", "O(N)", "Forgets all scripts.", ""),
     Spec::data(
         Id::AttemptRefused,
@@ -232,15 +255,18 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .write()
     .flags(Flags::INTERNAL)
+    .routing(Routing::OwnGroup)
     .doc("0.3.0", "O(1)", "Ends the wait of a blocked client with an OOM error.", "text"),
     Spec::data(Id::ScriptUsed, "SCRIPT.USED", 2, Family::Internal, Format(3), Cost::ByValues)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.3.0", "O(1)", "Keeps a script from being the next that is forgotten.", "sha1"),
     Spec::data(Id::FunctionLoad, "FUNCTION.LOAD", 3, Family::Internal, Format(3), Cost::ByElements)
         .grow()
         .tried()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc("0.3.0", "O(N)", "Runs a library, and has it stored.", "policy code"),
     Spec::data(
         Id::FunctionRestore,
@@ -253,10 +279,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     .grow()
     .tried()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Shared)
     .doc("0.3.0", "O(N)", "Runs libraries, and has them stored.", "policy [code ...]"),
     Spec::data(Id::FunctionPut, "FUNCTION.PUT", -2, Family::Internal, Format(3), Cost::ByElements)
         .grow()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc(
             "0.3.0",
             "O(N)",
@@ -273,6 +301,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .write()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Shared)
     .doc("0.3.0", "O(N)", "Removes a library.", "library"),
     Spec::data(
         Id::FunctionFlush,
@@ -284,6 +313,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .write()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Shared)
     .doc("0.3.0", "O(N)", "Removes all libraries.", ""),
     Spec::data(
         Id::FunctionList,
@@ -295,10 +325,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .read()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Root)
     .doc("0.3.0", "O(N)", "Libraries with their functions.", "pattern [WITHCODE]"),
     Spec::data(Id::FunctionDump, "FUNCTION.DUMP", 1, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Root)
         .doc("0.3.0", "O(N)", "The code of each library.", ""),
     Spec::data(
         Id::FunctionStats,
@@ -310,6 +342,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .read()
     .flags(Flags::INTERNAL)
+    .routing(Routing::Root)
     .doc(
         "0.3.0",
         "O(1)",
@@ -319,6 +352,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::MemoryLimit, "MEMORY.LIMIT", 2, Family::Internal, Format(3), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc("0.3.0", "O(N)", "Sizes the tables of requests and of scripts for a limit.", "bytes"),
     // SET with IFDEQ or IFDNE. It hashes the old value, so its arguments don't limit its work.
     Spec::data(Id::SetDigest, "SET.DIGEST", -5, Family::Internal, Format(3), Cost::ByElements)
@@ -335,10 +369,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::EvictionSet, "EVICTION.SET", -3, Family::Internal, Format(3), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc("0.3.0", "O(1)", "Changes settings of eviction.", "name value [name value ...]"),
     Spec::data(Id::CacheAdd, "CACHE.ADD", -3, Family::Internal, Format(5), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc(
             "0.5.0",
             "O(N) where N is the number of prefixes.",
@@ -348,6 +384,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::CacheRemove, "CACHE.REMOVE", -4, Family::Internal, Format(5), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Shared)
         .doc(
             "0.5.0",
             "O(N) where N is the number of prefixes.",
@@ -357,6 +394,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::CacheList, "CACHE.LIST", 1, Family::Internal, Format(5), Cost::ByValues)
         .read()
         .flags(Flags::INTERNAL)
+        .routing(Routing::Root)
         .doc("0.5.0", "O(N) where N is the number of prefixes.", "Returns the cache list.", ""),
     // The next four commands undo a pop whose reply was never delivered. They ignore the memory
     // limit, because a producer may already have filled the space that the pop freed.
@@ -406,6 +444,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(2, -1, 1)
         .uses(&["RM delete"])
         .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
         .doc(
             "0.3.0",
             "O(N)",

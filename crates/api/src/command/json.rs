@@ -1,6 +1,6 @@
 //! Declares the commands on JSON documents, and converts their replies to RESP3.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Merge, Routing, Spec};
 use crate::{Kind, Reply};
 
 const FORMAT: Format = Format(Kind::Json.format());
@@ -54,6 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     ),
     read(Spec::data(Id::JsonMget, "JSON.MGET", -3, Family::Json, FORMAT, Cost::ByElements))
         .keys(1, -2, 1)
+        .routing(Routing::Divided(Merge::Values))
         .doc(
             "8.0.0",
             BY_SIZES,

@@ -1,6 +1,6 @@
 //! Declares the list commands.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec, Timeout};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -185,7 +185,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Blpop, "BLPOP", -3, Family::List, Format(2), Cost::ByValues)
         .write()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .keys(1, -2, 1)
         .uses(&["RW access delete"])
@@ -198,7 +198,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Brpop, "BRPOP", -3, Family::List, Format(2), Cost::ByValues)
         .write()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .keys(1, -2, 1)
         .uses(&["RW access delete"])
@@ -212,7 +212,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Blmove, "BLMOVE", 6, Family::List, Format(2), Cost::ByValues)
         .grow()
         .drains()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "RW insert"])
@@ -226,7 +226,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Brpoplpush, "BRPOPLPUSH", 4, Family::List, Format(2), Cost::ByValues)
         .grow()
         .drains()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "RW insert"])
@@ -239,7 +239,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Blmpop, "BLMPOP", -5, Family::List, Format(2), Cost::ByElements)
         .write()
-        .blocking()
+        .blocks_for(Timeout::FirstArgument)
         .returns_values()
         .counted_keys(2)
         .uses(&["RW access delete"])

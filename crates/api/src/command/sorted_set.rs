@@ -1,6 +1,6 @@
 //! Declares the sorted set commands.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec, Timeout};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -309,7 +309,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Bzpopmin, "BZPOPMIN", -3, Family::SortedSet, Format(2), Cost::ByValues)
         .write()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .fast()
         .keys(1, -2, 1)
@@ -323,7 +323,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Bzpopmax, "BZPOPMAX", -3, Family::SortedSet, Format(2), Cost::ByValues)
         .write()
-        .blocking()
+        .blocks_for(Timeout::LastArgument)
         .returns_values()
         .fast()
         .keys(1, -2, 1)
@@ -337,7 +337,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Bzmpop, "BZMPOP", -5, Family::SortedSet, Format(2), Cost::ByElements)
         .write()
-        .blocking()
+        .blocks_for(Timeout::FirstArgument)
         .returns_values()
         .counted_keys(2)
         .uses(&["RW access delete"])

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::{CommandId, Cost, Format};
+use super::{CommandId, Cost, Format, Routing, Timeout};
 use crate::args::Args;
 use crate::kind::Kind;
 use crate::reply::Reply;
@@ -201,6 +201,10 @@ pub struct Spec {
     pub flags: Flags,
     /// Specifies which arguments are keys.
     pub keys: Keys,
+    /// Which Raft groups of a sharded cluster execute the command.
+    pub routing: Routing,
+    /// Where the command specifies its timeout, if it can block on Redis keys.
+    pub timeout: Option<Timeout>,
     /// How the command accesses its keys, as Redis key specification flags such as
     /// `RW access update`. Each item describes one key, and the last item applies to all remaining
     /// keys.
@@ -251,6 +255,8 @@ impl Spec {
             arity,
             flags: Flags::NONE,
             keys: Keys::NONE,
+            routing: Routing::None,
+            timeout: None,
             uses: &[],
             family,
             category: None,
@@ -381,6 +387,23 @@ impl Spec {
         self.flags(Flags::BLOCKING)
     }
 
+    /// Marks a command that may block on Redis keys, for the time that `timeout` locates.
+    pub(super) const fn blocks_for(mut self, timeout: Timeout) -> Self {
+        self.timeout = Some(timeout);
+        self.blocking()
+    }
+
+    /// Sets which Raft groups of a sharded cluster execute the command.
+    pub(super) const fn routing(mut self, routing: Routing) -> Self {
+        self.routing = routing;
+        self
+    }
+
+    /// Routes the command by its keys, unless its row has already stated another routing.
+    const fn routed_by_keys(self) -> Self {
+        if matches!(self.routing, Routing::None) { self.routing(Routing::Keys) } else { self }
+    }
+
     /// Marks a write whose reply holds stored values.
     pub const fn returns_values(self) -> Self {
         self.flags(Flags::RETURNS_VALUES)
@@ -404,13 +427,13 @@ impl Spec {
     /// Declares that every `step`th argument from `first` to `last` is a key.
     pub const fn keys(mut self, first: i32, last: i32, step: i32) -> Self {
         self.keys = Keys { first, last, step, ..self.keys };
-        self
+        self.routed_by_keys()
     }
 
     /// Declares that argument `at` is the number of keys that follow it.
     pub const fn counted_keys(mut self, at: usize) -> Self {
         self.keys.counted = at;
-        self
+        self.routed_by_keys()
     }
 
     /// Argument `at` gives the number of pairs of a key and a value that follow it.
@@ -422,7 +445,7 @@ impl Spec {
     /// is at index `from` or later.
     pub const fn keys_behind(mut self, word: &'static str, from: usize) -> Self {
         self.keys.behind = Some((word, from));
-        self
+        self.routed_by_keys()
     }
 
     /// Declares an additional key after the STORE keyword, which is at index `from` or later.
@@ -506,6 +529,23 @@ impl Spec {
                 Family::Versioned => parse::changes(args).is_ok_and(|it| it.block.is_some()),
                 _ => true,
             }
+    }
+
+    /// Returns the position of the timeout among the `args` of a command that can block on Redis
+    /// keys, unless the call specifies no timeout.
+    pub fn timeout_position(&self, args: Args<'_>) -> Option<usize> {
+        let is_block = |at: &usize| args.at(*at).eq_ignore_ascii_case(b"BLOCK");
+        match self.timeout? {
+            Timeout::FirstArgument => Some(1),
+            Timeout::LastArgument => Some(args.len() - 1),
+            Timeout::BlockOption => stream_options(args).filter(is_block).last().map(|at| at + 1),
+        }
+    }
+
+    /// Returns true if the command writes each of its keys independently of the other keys, so that
+    /// the router may divide the command if the keys belong to a cache.
+    pub const fn is_cache_write(&self) -> bool {
+        self.is_write() && matches!(self.routing, Routing::CacheWrite | Routing::Divided(_))
     }
 
     /// Converts the command's reply to its RESP3 shape.
@@ -616,6 +656,11 @@ impl Spec {
             usize::try_from(here).ok()
         })
         .chain(more)
+    }
+
+    /// Returns the number of arguments from one key to the next, such as 2 for MSET.
+    pub fn args_per_key(&self) -> usize {
+        usize::try_from(self.keys.step).unwrap_or(1).max(1)
     }
 
     /// Returns true if the command's only key is its first argument, as for most commands. Hot

@@ -1,6 +1,6 @@
 //! Declares the stream commands.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec, Timeout};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -85,7 +85,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Xread, "XREAD", -4, Family::Stream, Format(2), Cost::ByElements)
         .read()
-        .blocking()
+        .blocks_for(Timeout::BlockOption)
         .named()
         .keys_behind("STREAMS", 1)
         .uses(&["RO access"])
@@ -110,7 +110,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::Xreadgroup, "XREADGROUP", -7, Family::Stream, Format(2), Cost::ByElements)
         .write()
         .drains()
-        .blocking()
+        .blocks_for(Timeout::BlockOption)
         .named()
         .returns_values()
         .keeps_keys()

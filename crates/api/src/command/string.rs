@@ -1,6 +1,6 @@
 //! Declares the string commands.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Merge, Routing, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -15,6 +15,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["RW access update variable_flags"])
+        .routing(Routing::CacheWrite)
         .doc(
             "1.0.0",
             "O(1)",
@@ -41,6 +42,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["OW update"])
+        .routing(Routing::CacheWrite)
         .doc(
             "2.0.0",
             "O(1)",
@@ -53,6 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keeps_keys()
         .keys(1, 1, 1)
         .uses(&["OW update"])
+        .routing(Routing::CacheWrite)
         .doc(
             "2.6.0",
             "O(1)",
@@ -99,6 +102,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 1)
         .uses(&["RO access"])
         .tips(&["request_policy:multi_shard"])
+        .routing(Routing::Divided(Merge::Values))
         .doc(
             "1.0.0",
             "O(N) where N is the number of keys to retrieve.",
@@ -111,6 +115,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(1, -1, 2)
         .uses(&["OW update"])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
+        .routing(Routing::CacheWrite)
         .doc(
             "1.0.1",
             "O(N) where N is the number of keys to set.",

@@ -1,7 +1,7 @@
 //! Declares the `VKV.*` commands. Versioned keys are separate from the Redis databases, so these
 //! commands declare no key positions.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Routing, Spec};
 use crate::Args;
 use crate::versioned::TxnLimits;
 use crate::versioned::parse::{self, Lease};
@@ -9,6 +9,7 @@ use crate::versioned::parse::{self, Lease};
 const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
     Spec::data(id, name, arity, Family::Versioned, Format(3), Cost::ByElements)
         .flags(Flags::NO_SCRIPT)
+        .routing(Routing::Root)
 }
 
 /// The rows.

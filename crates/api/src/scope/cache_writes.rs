@@ -1,22 +1,25 @@
 //! Recognizes the multi-key writes of a cache, which the router divides among the shards of a
 //! spread namespace. A cache can lose any key at any time, so its clients cannot rely on atomicity.
 
+#![expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+
 use super::Scope;
+use super::compound::{Calls, Queued, queued};
 use crate::namespace::Namespaces;
 use crate::prefix::PrefixSet;
-use crate::{Args, Call, CommandId as Id, OwnedCall, Spec, Transaction};
+use crate::{Args, Call, CommandId as Id, Spec, Transaction};
 
 /// Returns true if the command's effect on each key is independent of all other keys and of any
 /// condition on the key's value.
 fn is_unconditional(spec: &Spec, args: Args<'_>) -> bool {
     let has_option = |name: &&str| args.at(3).eq_ignore_ascii_case(name.as_bytes());
     match (spec.id, args.len()) {
-        (Id::Set, 3)
-        | (Id::Setex | Id::Psetex | Id::Del | Id::Unlink | Id::Expire | Id::Pexpire, _) => true,
+        (Id::Set, 3) => true,
         (Id::Set, 4) => has_option(&"KEEPTTL"),
         (Id::Set, 5) => ["EX", "PX", "EXAT", "PXAT"].iter().any(has_option),
-        (Id::Mset, count) => count % 2 == 1,
-        _ => false,
+        (Id::Set, _) => false,
+        // If the last key lacks its value, only one part of the command would fail.
+        (_, count) => spec.is_cache_write() && (count - 1).is_multiple_of(spec.args_per_key()),
     }
 }
 
@@ -24,19 +27,27 @@ impl Namespaces {
     /// Returns true if the router divides this MSET instead of rejecting it, given the list of
     /// `caches`.
     pub fn divides_cache_write(&self, caches: &PrefixSet, call: &Call<'_>) -> bool {
-        call.idempotency.is_none() && self.are_cache_writes(caches, std::slice::from_ref(call))
+        call.idempotency.is_none()
+            && self.are_cache_writes(caches, [(call.db, call.spec, call.args)].into_iter())
     }
 
     /// Returns true if the router divides this transaction instead of rejecting it, given the list
     /// of `caches`.
     pub fn divides_cache_transaction(&self, caches: &PrefixSet, transaction: &Transaction) -> bool {
-        let Transaction { calls, watches, idempotency } = transaction;
-        watches.is_empty()
-            && idempotency.is_none()
-            && self.are_cache_writes(caches, &Vec::from_iter(calls.iter().map(OwnedCall::as_call)))
+        self.divides_queued(caches, &queued(transaction))
     }
 
-    fn are_cache_writes(&self, caches: &PrefixSet, calls: &[Call<'_>]) -> bool {
+    pub(super) fn divides_queued<'a>(
+        &self,
+        caches: &PrefixSet,
+        queued: &Queued<'_, impl Calls<'a>>,
+    ) -> bool {
+        queued.watches.is_empty()
+            && !queued.has_idempotency_key
+            && self.are_cache_writes(caches, queued.calls.clone())
+    }
+
+    fn are_cache_writes<'a>(&self, caches: &PrefixSet, mut calls: impl Calls<'a>) -> bool {
         let mut namespace = None;
         let mut is_spread_cache_key = |db, key: &[u8]| {
             let found = self.scope_in(self.of_key(db, key), db, || 0);
@@ -44,7 +55,7 @@ impl Namespaces {
                 && matches!(found.scope, Scope::Slots { .. })
                 && *namespace.get_or_insert(found.namespace) == found.namespace
         };
-        calls.iter().all(|&Call { db, spec, args, .. }| {
+        calls.all(|(db, spec, args)| {
             is_unconditional(spec, args)
                 && spec.key_positions(args).all(|at| is_spread_cache_key(db, args.at(at)))
         })

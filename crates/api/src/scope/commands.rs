@@ -1,7 +1,7 @@
 //! Determines the scope of a single command from its keys, databases and patterns.
 
-use super::{FullScope, Need, Rule, Scope, rule};
-use crate::command::Family;
+use super::{FullScope, Need, Scope};
+use crate::command::{Family, Routing};
 use crate::glob::literal_prefix;
 use crate::limits::DATABASES;
 use crate::namespace::{NamespaceId, Namespaces};
@@ -83,7 +83,7 @@ impl Namespaces {
         {
             return Ok(Need::One(self.scope_of_key(db, key)));
         }
-        self.need_by_rule(db, spec, args)
+        self.need_by_routing(db, spec, args)
     }
 
     #[inline]
@@ -104,24 +104,31 @@ impl Namespaces {
     }
 
     #[inline(never)]
-    fn need_by_rule(&self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Need<FullScope>, Reply> {
-        Ok(match rule(spec).unwrap_or(Rule::Refused("it is no command on data")) {
-            Rule::Keys => self.need_of_keys(db, spec, args),
-            Rule::KeysAndDatabase => self.need_of_transfer(db, spec, args)?,
-            Rule::KeysAndPatterns => {
+    fn need_by_routing(
+        &self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Need<FullScope>, Reply> {
+        Ok(match spec.routing {
+            Routing::Keys | Routing::CacheWrite | Routing::Divided(_) => {
+                self.need_of_keys(db, spec, args)
+            }
+            Routing::KeysAndDatabase => self.need_of_transfer(db, spec, args)?,
+            Routing::KeysAndPatterns => {
                 self.check_patterns(db, args)?;
                 self.need_of_keys(db, spec, args)
             }
-            Rule::IndexPrefixes => {
+            Routing::NewIndex => {
                 let scope = self.scope_of_index(&declared_prefixes(args));
                 Need::One(scope.ok_or_else(|| Reply::err(SPREAD_INDEX))?)
             }
-            Rule::TwoDatabases => Need::One(self.scope_of_swap(args)?),
-            Rule::Database => {
+            Routing::TwoDatabases => Need::One(self.scope_of_swap(args)?),
+            Routing::Database(_) => {
                 self.scope_under(db, matched_start(spec, args)).map_or(Need::AllShards, Need::One)
             }
-            Rule::AllShards => Need::AllShards,
-            Rule::Slot => {
+            Routing::Index | Routing::AllShards(_) | Routing::AllGroups(_) => Need::AllShards,
+            Routing::Slot(_) => {
                 let slot = number(args.at(1)).filter(|slot| *slot < SLOTS);
                 match (self.scope_under(db, b""), self.only_under(db, b""), slot) {
                     (Some(scope), _, _) => Need::One(scope),
@@ -131,11 +138,11 @@ impl Namespaces {
                     (_, None, Some(_)) => Need::AllShards,
                 }
             }
-            Rule::Root => Need::One(FullScope::ROOT),
-            Rule::Refused(why) => {
-                let name = spec.name.replace('.', " ");
-                return Err(Reply::err(format!("{name} does not work with shards: {why}")));
+            Routing::Root | Routing::Shared => Need::One(FullScope::ROOT),
+            Routing::OwnGroup => {
+                return Err(unsupported(spec, "only a member sends it, to its own group"));
             }
+            Routing::None => return Err(unsupported(spec, "it is no command on data")),
         })
     }
 
@@ -185,10 +192,16 @@ impl Namespaces {
     }
 }
 
+#[cold]
+fn unsupported(spec: &Spec, why: &str) -> Reply {
+    let name = spec.name.replace('.', " ");
+    Reply::err(format!("{name} does not work with shards: {why}"))
+}
+
 /// Returns true if the scope of the command is always the scope of its first argument.
 #[inline]
 pub fn is_scoped_by_first_key(spec: &Spec) -> bool {
-    spec.has_single_key() && matches!(rule(spec), Some(Rule::Keys))
+    spec.has_single_key() && matches!(spec.routing, Routing::Keys | Routing::CacheWrite)
 }
 
 #[inline]
@@ -212,7 +225,7 @@ fn routing_keys<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8
 
 /// Returns the keys that a command names, each with its database, without a script's placeholders.
 pub fn named_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])> {
-    if rule(spec) == Some(Rule::KeysAndDatabase) {
+    if spec.routing == Routing::KeysAndDatabase {
         return transfer_keys(db, spec, args).into();
     }
     routing_keys(spec, args).map(|key| (db, key)).collect()
@@ -221,15 +234,13 @@ pub fn named_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])
 /// Returns the prefixes, each with its database, under which a command can access any key without
 /// naming the key. Examples are the pattern of KEYS, and the empty prefix for FLUSHDB.
 pub fn searched_prefixes<'a>(db: u8, spec: &Spec, args: Args<'a>) -> Vec<(u8, &'a [u8])> {
-    match rule(spec) {
-        Some(Rule::Database | Rule::Slot) => vec![(db, matched_start(spec, args))],
-        Some(Rule::KeysAndPatterns) => {
+    match spec.routing {
+        Routing::Database(_) | Routing::Slot(_) => vec![(db, matched_start(spec, args))],
+        Routing::KeysAndPatterns => {
             sort_patterns(args).into_iter().map(|(_, start)| (db, start)).collect()
         }
-        Some(Rule::IndexPrefixes) => {
-            declared_prefixes(args).into_iter().map(|start| (db, start)).collect()
-        }
-        Some(Rule::TwoDatabases) => {
+        Routing::NewIndex => declared_prefixes(args).into_iter().map(|start| (db, start)).collect(),
+        Routing::TwoDatabases => {
             args.iter_from(1).filter_map(database).map(|db| (db, &b""[..])).collect()
         }
         _ => Vec::new(),

@@ -1,5 +1,7 @@
 //! Determines the scope of a transaction, and checks the calls of a script against its scope.
 
+#![expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+
 use super::errors::cross_slot;
 use super::{FullScope, Need, Scope, is_of_import, named_keys, searched_prefixes};
 use crate::command::Family;
@@ -16,18 +18,44 @@ pub struct Denial {
     pub aborts_script: bool,
 }
 
+/// The commands of a transaction, each with its database. An iterator avoids copying the commands
+/// of a log entry.
+pub(super) trait Calls<'a>: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone {}
+
+impl<'a, T: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone> Calls<'a> for T {}
+
+/// A borrowed transaction, from a client or from a log entry.
+pub(super) struct Queued<'w, C> {
+    pub(super) calls: C,
+    pub(super) watches: &'w [Watch],
+    pub(super) has_idempotency_key: bool,
+}
+
+pub(super) fn queued(transaction: &Transaction) -> Queued<'_, impl Calls<'_>> {
+    Queued {
+        calls: transaction.calls.iter().map(|call| (call.db, call.spec, call.args.as_args())),
+        watches: &transaction.watches,
+        has_idempotency_key: transaction.idempotency.is_some(),
+    }
+}
+
+impl<'a, C: Calls<'a>> Queued<'_, C> {
+    pub(super) fn is_of_import(&self) -> bool {
+        self.calls.clone().any(|(_, spec, _)| is_of_import(spec.id))
+    }
+}
+
 impl Namespaces {
     /// Returns the common scope of a transaction's commands and watched keys.
     ///
     /// # Errors
     /// Returns the error reply if there is no common scope.
     pub fn scope_of_transaction(&self, transaction: &Transaction) -> Result<FullScope, Reply> {
-        let calls = transaction.calls.iter();
-        if calls.clone().any(|call| is_of_import(call.spec.id)) {
-            return self.scope_of_import(transaction);
+        let queued = queued(transaction);
+        if queued.is_of_import() {
+            return self.scope_of_import(&queued);
         }
-        let calls = calls.map(|call| (call.db, call.spec, call.args.as_args()));
-        self.scope_of_all(calls, &transaction.watches)
+        self.scope_of_all(queued.calls, queued.watches)
     }
 
     /// Returns the smallest range of slots that covers a transaction's commands, which must share
@@ -36,19 +64,25 @@ impl Namespaces {
     /// Returns `None` for a script, which could access every slot of the range, and for an
     /// idempotency key, whose retry could be rejected after a split although it was applied.
     pub fn range_with_watches(&self, transaction: &Transaction) -> Option<FullScope> {
-        let Transaction { calls, watches, idempotency } = transaction;
-        if idempotency.is_some() || calls.iter().any(|call| call.spec.family == Family::Scripting) {
-            return None;
-        }
-        let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
-        let of_calls = self.scope_of_all(calls, &[]).ok()?;
-        watches.iter().try_fold(of_calls, |all, it| all.with(self.scope_of_key(it.db, &it.key)))
+        self.watched_range(&queued(transaction))
     }
 
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    pub(super) fn watched_range<'a>(
+        &self,
+        queued: &Queued<'_, impl Calls<'a>>,
+    ) -> Option<FullScope> {
+        let has_script = queued.calls.clone().any(|(_, spec, _)| spec.family == Family::Scripting);
+        if queued.has_idempotency_key || has_script {
+            return None;
+        }
+        let of_calls = self.scope_of_all(queued.calls.clone(), &[]).ok()?;
+        let mut of_watches = queued.watches.iter().map(|it| self.scope_of_key(it.db, &it.key));
+        of_watches.try_fold(of_calls, FullScope::with)
+    }
+
     pub(super) fn scope_of_all<'a>(
         &self,
-        mut calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
+        mut calls: impl Calls<'a>,
         watches: &[Watch],
     ) -> Result<FullScope, Reply> {
         let of_calls = calls.clone().map(|(db, spec, args)| self.scope_of_part(db, spec, args));
@@ -72,15 +106,17 @@ impl Namespaces {
     /// Returns the scope of an import's transaction, which has all slots between those of its keys.
     /// The import knows the shard map, and a transaction for each slot would cost a commit for
     /// every few keys. Import commands and flushes apply only to the group that has these keys.
-    fn scope_of_import(&self, transaction: &Transaction) -> Result<FullScope, Reply> {
-        let watches = transaction.watches.iter().filter(|it| it.seen != Watch::OF_IMPORT);
+    pub(super) fn scope_of_import<'a>(
+        &self,
+        queued: &Queued<'_, impl Calls<'a>>,
+    ) -> Result<FullScope, Reply> {
+        let watches = queued.watches.iter().filter(|it| it.seen != Watch::OF_IMPORT);
         let mut scopes = Vec::from_iter(watches.map(|it| self.scope_of_key(it.db, &it.key)));
-        for call in transaction.calls.iter().filter(|call| !is_of_import(call.spec.id)) {
-            let args = call.args.as_args();
-            match self.need(call.db, call.spec, args)? {
+        for (db, spec, args) in queued.calls.clone().filter(|(_, spec, _)| !is_of_import(spec.id)) {
+            match self.need(db, spec, args)? {
                 Need::One(scope) => scopes.push(scope),
                 Need::SeveralSlots => {
-                    let keys = named_keys(call.db, call.spec, args).into_iter();
+                    let keys = named_keys(db, spec, args).into_iter();
                     scopes.extend(keys.map(|(db, key)| self.scope_of_key(db, key)));
                 }
                 Need::Nothing | Need::AllShards => {}

@@ -1,9 +1,12 @@
 //! Detects requests to an unsharded cluster that would be refused after sharding.
 
-use super::{Need, Rule, is_divided, is_of_import, rule};
-use crate::command::{self, Keys};
+use super::compound::Queued;
+use super::decision::decide_transaction;
+use super::{Request, decide};
+use crate::command::{self, Keys, Routing};
 use crate::namespace::SLOTS_ONLY;
-use crate::{Args, CommandId as Id, Spec, Watch};
+use crate::prefix::PrefixSet;
+use crate::{Args, Call, CommandId as Id, Consistency, Spec, Watch};
 
 /// Each member tells its names to all others once a second, so there are few, and they are short.
 const NAMES_MAX: usize = 8;
@@ -47,35 +50,40 @@ impl CrossSlot {
 pub fn may_refuse(spec: &Spec) -> bool {
     match spec.keys {
         Keys { first, last, counted: 0, behind: None, stored: 0, .. } if first == last => {
-            matches!(spec.id, Id::Move | Id::Swapdb | Id::SortRo)
+            matches!(
+                spec.routing,
+                Routing::KeysAndDatabase | Routing::KeysAndPatterns | Routing::TwoDatabases
+            )
         }
-        _ => !is_divided(spec.id),
+        _ => !matches!(spec.routing, Routing::Divided(_)),
     }
 }
 
 /// Members send their own commands to their own group, with any keys.
 fn is_of_clients(spec: &Spec) -> bool {
-    !matches!(rule(spec), None | Some(Rule::Refused(_)))
+    !matches!(spec.routing, Routing::None | Routing::OwnGroup)
 }
 
-/// Returns true if a sharded cluster would refuse this command outside a transaction.
+/// Returns true if a cluster that is sharded by slots, and has no cache list, would refuse this
+/// command outside a transaction.
 pub fn refuses(db: u8, spec: &Spec, args: Args<'_>) -> bool {
-    let is_refused = || matches!(Need::of(db, spec, args), Ok(Need::SeveralSlots) | Err(_));
-    !is_divided(spec.id) && is_of_clients(spec) && is_refused()
+    let spec = command::spec(spec.id);
+    let call = Call { spec, db, args, consistency: Consistency::Configured, idempotency: None };
+    is_of_clients(spec)
+        && decide(&SLOTS_ONLY, || PrefixSet::EMPTY, Request::Command(call)).may_be_refused()
 }
 
-/// Returns true if a sharded cluster would refuse these commands as one transaction. The
-/// transactions of an import are exempt, because an import groups its commands differently for a
-/// sharded cluster.
+/// Like [`refuses`], for these commands as one transaction. The transactions of an import are
+/// exempt, because an import groups its commands differently for a sharded cluster.
 #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
 pub fn refuses_together<'a>(
-    mut calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
+    calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
     watches: &[Watch],
 ) -> bool {
-    SLOTS_ONLY
-        .scope_of_all(calls.clone().filter(|(_, spec, _)| is_of_clients(spec)), watches)
-        .is_err()
-        && !calls.any(|(_, spec, _)| is_of_import(spec.id))
+    let calls = calls.filter(|(_, spec, _)| is_of_clients(spec));
+    let queued = Queued { calls, watches, has_idempotency_key: false };
+    decide_transaction(&SLOTS_ONLY, || PrefixSet::EMPTY, &queued).may_be_refused()
+        && !queued.is_of_import()
 }
 
 #[cfg(test)]

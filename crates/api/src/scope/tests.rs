@@ -2,11 +2,12 @@
 
 use super::errors::two_databases;
 use super::*;
-use crate::command::{self, Flags};
+use crate::command::{self, Flags, Merge};
+use crate::prefix::{Prefix, PrefixSet};
 use crate::{OwnedCall, Watch};
 
 /// The commands that a connection answers itself. With shards they need no data, or reach them
-/// through a command that has a rule. A new one is added here once it is known to be right with
+/// through a command that has a routing. A new one is added here once it is known to be right with
 /// shards, and to `docs/operate/shard-rules.md` if it behaves differently there.
 const OF_CONNECTIONS: &str = "ACL AUTH CLIENT CLUSTER COMMAND CONFIG DEBUG DISCARD DUMP ECHO EXEC \
     FUNCTION HELLO HOTKEYS IMPORT INFO LATENCY LCS LEADER MODULE MONITOR MULTI PING PSUBSCRIBE \
@@ -23,11 +24,57 @@ fn somebody_has_decided_how_each_command_works_with_shards() {
             assert!(is_known, "{name}: see OF_CONNECTIONS");
             continue;
         }
-        let rule = rule(spec).unwrap_or_else(|| panic!("{name} has no rule"));
         let names_database = spec.syntax.split([' ', '[', ']', '-']).any(|word| word == "db");
         let reaches_further = names_database || spec.flags.has(Flags::SEEKS);
-        assert!(rule != Rule::Keys || !reaches_further, "{name} reaches beyond its keys");
+        let is_by_keys =
+            matches!(spec.routing, Routing::Keys | Routing::CacheWrite | Routing::Divided(_));
+        assert!(!is_by_keys || !reaches_further, "{name} reaches beyond its keys");
     }
+}
+
+#[test]
+fn the_keys_of_a_command_that_can_be_divided_are_its_first_arguments() {
+    for spec in (0..=u16::MAX).filter_map(command::by_id) {
+        if matches!(spec.routing, Routing::CacheWrite | Routing::Divided(_)) {
+            let is_list = matches!(
+                spec.keys,
+                Keys { first: 1, last: ..0, counted: 0, behind: None, stored: 0, .. }
+            );
+            assert!(is_list || spec.has_single_key(), "the router cannot reduce {}", spec.name);
+        }
+    }
+}
+
+#[test]
+fn the_routing_of_a_command_determines_the_decision() {
+    let caches = PrefixSet::new([(Prefix::new(0, "c").unwrap(), ())]).unwrap();
+    for (line, expected) in [
+        ("MGET a {a}1", Decision::One(Scope::slot(15_495).into())),
+        ("EVAL script 0", Decision::One(FullScope::ROOT)),
+        ("JSON.MGET a b $", Decision::Divided(Merge::Values)),
+        ("DEL a b", Decision::Divided(Merge::Sum)),
+        ("MSET c{a} 1 c{b} 2", Decision::Divided(Merge::First)),
+        ("MSET c{a} 1 c{b} 2 c{c}", Decision::Refused(several_slots())),
+        ("MSET c{a} 1 b 2", Decision::Refused(several_slots())),
+        ("MSETNX c{a} 1 c{b} 2", Decision::Refused(several_slots())),
+        ("DBSIZE", Decision::Broadcast(Recipients::Matching, Merge::Sum)),
+        ("FLUSHALL", Decision::Broadcast(Recipients::AllShards, Merge::First)),
+        ("SCRIPT.EXISTS sha", Decision::Broadcast(Recipients::AllGroups, Merge::And)),
+        ("FT.SEARCH books *", Decision::Index),
+    ] {
+        let call = call(0, line);
+        let decision = decide(&SLOTS_ONLY, || &caches, Request::Command(call.as_call()));
+        assert_eq!(decision, expected, "{line}");
+    }
+}
+
+#[test]
+fn a_watch_in_another_slot_depends_on_the_map_and_so_counts_as_refused() {
+    let watches = vec![Watch { db: 0, key: "b".into(), revision: 0, seen: 0 }];
+    let transaction = Transaction { watches, calls: vec![call(0, "SET a 1")], idempotency: None };
+    let decision = decide(&SLOTS_ONLY, || PrefixSet::EMPTY, Request::Transaction(&transaction));
+    assert_eq!(decision, Decision::WatchedRange(Scope::Slots { first: 3300, last: 15_495 }.into()));
+    assert!(decision.may_be_refused());
 }
 
 pub(super) fn call(db: u8, line: &str) -> OwnedCall {

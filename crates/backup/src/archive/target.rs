@@ -8,8 +8,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::CommandId as Id;
 use quorate_api::backup::archive::Point;
+use quorate_api::command::Routing;
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
@@ -118,42 +118,80 @@ impl Aim {
     }
 }
 
-/// A write that the router may have sent to other shards, too, with the write's database.
+/// A write that the router may have sent to other groups, too. The parts of one request have equal
+/// values in all of those groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Divided {
-    FlushAll,
-    FlushDatabase(u8),
-    /// FT.DROPINDEX with this name. Every shard logs the command, but only one has the index.
-    DropIndex(Vec<u8>),
-    Deletion(u8),
-    /// MSET, or a transaction of simple writes. The log does not show whether the keys were cache
-    /// keys, so every such write in a spread namespace counts.
+    /// The router has sent the whole command with this name to several groups.
+    Broadcast(&'static str, Subject),
+    /// A command in this database that is always divided by its keys, such as DEL.
+    ByKeys(u8),
+    /// MSET, or a transaction of simple writes, in this database. The log does not show whether the
+    /// keys were cache keys, so every such write in a spread namespace counts.
     CacheWrite(u8),
 }
 
+/// The data that a broadcast command changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    AllGroups,
+    AllShards,
+    Database(u8),
+    /// The search index with this name. Every shard logs the command, but only one has the index.
+    Index(Vec<u8>),
+}
+
 impl Divided {
+    /// Derives from the command's routing whether `write` can have parts in other logs.
     fn of(write: &Logged<'_>) -> Option<Self> {
         let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
-        let has_database = matches!(write.scope, Some(Scope::Whole | Scope::Databases));
-        match (write.within, write.spec.id) {
-            (Within::Nothing, Id::Flushall) => Some(Self::FlushAll),
-            (Within::Nothing, Id::Flushdb) if !has_database => Some(Self::FlushDatabase(write.db)),
-            (Within::Nothing, Id::FtDropindex) if !write.is_continuation() => {
-                Some(Self::DropIndex(write.args.at(1).to_vec()))
+        match write.within {
+            Within::Nothing if !write.is_continuation() => Self::of_command(write, is_spread),
+            Within::Transaction if is_spread && write.spec.is_cache_write() => {
+                Some(Self::CacheWrite(write.db))
             }
-            (Within::Nothing, Id::Del | Id::Unlink) => Some(Self::Deletion(write.db)),
-            (Within::Nothing | Within::Transaction, Id::Mset)
-            | (
-                Within::Transaction,
-                Id::Set | Id::Setex | Id::Psetex | Id::Del | Id::Unlink | Id::Expire | Id::Pexpire,
-            ) if is_spread => Some(Self::CacheWrite(write.db)),
-            _ => None,
+            Within::Nothing | Within::Transaction | Within::Script => None,
         }
     }
 
-    /// Returns whether the router sends the whole command to every shard of the database.
+    fn of_command(write: &Logged<'_>, is_spread: bool) -> Option<Self> {
+        let has_database = matches!(write.scope, Some(Scope::Whole | Scope::Databases));
+        let broadcast = |subject| Self::Broadcast(write.spec.name, subject);
+        match write.spec.routing {
+            Routing::AllGroups(_) => Some(broadcast(Subject::AllGroups)),
+            Routing::AllShards(_) => Some(broadcast(Subject::AllShards)),
+            Routing::Database(_) | Routing::Slot(_) => {
+                (!has_database).then(|| broadcast(Subject::Database(write.db)))
+            }
+            Routing::Index => Some(broadcast(Subject::Index(write.args.at(1).to_vec()))),
+            Routing::Divided(_) => Some(Self::ByKeys(write.db)),
+            Routing::CacheWrite => {
+                (is_spread && !write.spec.has_single_key()).then_some(Self::CacheWrite(write.db))
+            }
+            Routing::None
+            | Routing::Keys
+            | Routing::KeysAndDatabase
+            | Routing::KeysAndPatterns
+            | Routing::TwoDatabases
+            | Routing::NewIndex
+            | Routing::Root
+            | Routing::Shared
+            | Routing::OwnGroup => None,
+        }
+    }
+
+    /// Returns the name of the command if the router sends the whole command to several groups.
+    fn broadcast_name(&self) -> Option<&'static str> {
+        if let Self::Broadcast(name, _) = self { Some(name) } else { None }
+    }
+
     fn is_broadcast(&self) -> bool {
-        matches!(self, Self::FlushAll | Self::FlushDatabase(_) | Self::DropIndex(_))
+        self.broadcast_name().is_some()
+    }
+
+    /// Returns whether `group` can have a part of this write.
+    fn reaches(&self, group: ShardId) -> bool {
+        group != ShardId::ROOT || matches!(self, Self::Broadcast(_, Subject::AllGroups))
     }
 }
 
@@ -165,12 +203,13 @@ fn divided_writes(entry: &LogEntry) -> BTreeSet<Divided> {
     if read.is_ok() { kinds } else { BTreeSet::new() }
 }
 
-fn missing_part(shard: ShardId) -> String {
+fn missing_part(group: ShardId, command: &str) -> String {
     format!(
-        "shard {shard} has no matching command within {} s of the selected FLUSHALL, FLUSHDB or \
-         FT.DROPINDEX, so the shard is restored to the time of the selected entry. This is \
-         expected if the shard stores only other databases. If `backup log` shows the command \
-         earlier in this shard, that command is not undone",
+        "{} has no matching command within {} s of the selected {command}, so it is restored to \
+         the time of the selected entry. This is expected if the shard stores only other \
+         databases. If `backup log` shows the command earlier in this group, that command is not \
+         undone",
+        group.name(),
         BROADCAST_APART_MS / 1000
     )
 }
@@ -200,15 +239,19 @@ fn around(
         }
     };
     let mut divided = divided_writes(&entry);
-    let is_broadcast = divided.iter().any(Divided::is_broadcast);
+    let broadcast_name = divided.iter().find_map(Divided::broadcast_name);
+    let is_broadcast = broadcast_name.is_some();
     divided.retain(|kind| kind.is_broadcast() == is_broadcast);
     let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for group in groups {
         let its = group.shard;
-        let may_have_part = !divided.is_empty() && its != shard && its != ShardId::ROOT;
+        let may_have_part = its != shard && divided.iter().any(|kind| kind.reaches(its));
         let part = if may_have_part { nearest(destination, group, &divided, at_ms)? } else { None };
-        if may_have_part && is_broadcast && part.is_none() {
-            warnings.push((its, missing_part(its)));
+        if may_have_part
+            && part.is_none()
+            && let Some(command) = broadcast_name
+        {
+            warnings.push((its, missing_part(its, command)));
         }
         targets.push(match part {
             _ if its == shard => Target::Before(index),
@@ -260,7 +303,7 @@ fn nearest(
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::{OwnedArgs, command};
+    use quorate_api::{CommandId, OwnedArgs, command};
 
     use super::*;
 
@@ -268,7 +311,7 @@ mod tests {
     fn only_the_first_step_of_dropindex_is_a_restore_target() {
         for (position, is_target) in [("", true), ("position", false)] {
             let words = OwnedArgs::new(["FT.DROPINDEX", "x", "DD", "\0STEP", position]);
-            let spec = command::spec(Id::FtDropindex);
+            let spec = command::spec(CommandId::FtDropindex);
             let write =
                 Logged { db: 0, spec, args: words.as_args(), within: Within::Nothing, scope: None };
             assert_eq!(Divided::of(&write).is_some(), is_target);
@@ -278,18 +321,23 @@ mod tests {
     #[test]
     fn divided_writes_are_recognized_in_every_database() {
         let shard = Scope::Shard { slots: 9 };
+        let broadcast = |name, subject| Some(Divided::Broadcast(name, subject));
+        let index = Subject::Index(b"x".into());
         for (name, within, scope, expected) in [
-            ("FLUSHALL", Within::Nothing, shard, Some(Divided::FlushAll)),
-            ("FLUSHDB", Within::Nothing, shard, Some(Divided::FlushDatabase(3))),
+            ("FLUSHALL", Within::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
+            ("FLUSHDB", Within::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
             ("FLUSHDB", Within::Nothing, Scope::Databases, None),
             ("FLUSHDB", Within::Nothing, Scope::Whole, None),
-            ("FT.DROPINDEX", Within::Nothing, Scope::Whole, Some(Divided::DropIndex(b"x".into()))),
-            ("DEL", Within::Nothing, Scope::Whole, Some(Divided::Deletion(3))),
+            ("FT.DROPINDEX", Within::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
+            ("DEL", Within::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
             ("DEL", Within::Script, Scope::slot(1), None),
             ("MSET", Within::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
             ("MSET", Within::Nothing, Scope::Whole, None),
             ("SET", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
             ("SET", Within::Nothing, Scope::slot(1), None),
+            ("UNLINK", Within::Transaction, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            ("INCR", Within::Transaction, Scope::slot(1), None),
+            ("SCRIPT.FLUSH", Within::Nothing, shard, broadcast("SCRIPT.FLUSH", Subject::AllGroups)),
         ] {
             let words = OwnedArgs::new([name, "x"]);
             let spec = command::lookup(name.as_bytes()).unwrap();

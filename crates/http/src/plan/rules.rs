@@ -1,11 +1,12 @@
 //! Applies the router's rules to an observed request, for namespaces that do not exist yet.
 
+use quorate_api::command::{Family, Flags, Routing};
 use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::prefix::{Prefix, PrefixSet};
-use quorate_api::scope::{FullScope, Need, is_divided, named_keys, searched_prefixes};
+use quorate_api::scope::{FullScope, Request, decide, named_keys, searched_prefixes};
 use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{Observed, ScriptRun};
-use quorate_api::{Call, CommandId as Id, OwnedCall};
+use quorate_api::{Call, OwnedCall};
 
 use super::labels::Labels;
 
@@ -66,21 +67,14 @@ impl Rules {
     }
 
     fn refuses(&self, table: &Namespaces, request: Observed<'_>) -> bool {
-        match request {
-            Observed::Command(_, call) => match table.need(call.db, call.spec, call.args) {
-                Ok(Need::SeveralSlots) => {
-                    !is_divided(call.spec.id) && !table.divides_cache_write(&self.caches, &call)
-                }
-                need => need.is_err(),
-            },
-            Observed::Transaction(_, transaction) => {
-                table.scope_of_transaction(transaction).is_err()
-                    && !table.divides_cache_transaction(&self.caches, transaction)
-            }
+        let request = match request {
+            Observed::Command(_, call) => Request::Command(call),
+            Observed::Transaction(_, transaction) => Request::Transaction(transaction),
             Observed::ScriptCall(_, run, Call { db, spec, args, .. }) => {
-                table.admit_call(scope_of_run(table, run), db, spec, args).is_err()
+                return table.admit_call(scope_of_run(table, run), db, spec, args).is_err();
             }
-        }
+        };
+        decide(table, || &self.caches, request).may_be_refused()
     }
 }
 
@@ -103,8 +97,7 @@ fn displaces_script(table: &Namespaces, request: Observed<'_>) -> bool {
 }
 
 pub(super) fn is_script(call: &Call<'_>) -> bool {
-    let id = call.spec.id;
-    matches!(id, Id::Eval | Id::EvalRo | Id::Evalsha | Id::EvalshaRo | Id::Fcall | Id::FcallRo)
+    call.spec.family == Family::Scripting && call.spec.flags.has(Flags::TRIED)
 }
 
 fn is_script_without_keys(call: &Call<'_>) -> bool {
@@ -153,7 +146,9 @@ pub(super) fn accesses(request: Observed<'_>) -> Vec<Access<'_>> {
         }
         // The router sends a top-level SCAN, KEYS or FLUSHDB to every shard that is involved.
         let is_top_level = matches!(request, Observed::Command(..));
-        if is_top_level && keys.is_empty() && !matches!(call.spec.id, Id::Swapdb | Id::FtCreate) {
+        let needs_one_shard =
+            matches!(call.spec.routing, Routing::TwoDatabases | Routing::NewIndex);
+        if is_top_level && keys.is_empty() && !needs_one_shard {
             continue;
         }
         all.extend(keys.into_iter().map(|(db, key)| (Usage::Key, db, key)));

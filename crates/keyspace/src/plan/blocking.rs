@@ -29,14 +29,13 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
         _ => return stream::awaits(spec, args),
     };
     let last = args.len() - 1;
-    let (at, most) = match spec.id {
+    let most = match spec.id {
         Id::Blmpop | Id::Bzmpop if args.at(last - 1).eq_ignore_ascii_case(b"COUNT") => {
-            (1, number::parse(args.at(last)).and_then(|count| u64::try_from(count).ok()))
+            number::parse(args.at(last)).and_then(|count| u64::try_from(count).ok())
         }
-        Id::Blmpop | Id::Bzmpop => (1, None),
-        _ => (last, None),
+        _ => None,
     };
-    let patience = Patience::of_seconds(args.at(at)).ok()?;
+    let patience = Patience::of_seconds(args.at(spec.timeout_position(args)?)).ok()?;
     Some(BlockedOn { patience, kind, most: most.unwrap_or(1) })
 }
 

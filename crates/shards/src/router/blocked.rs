@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::command::Family;
+use quorate_api::command::Timeout;
 use quorate_api::delivery::Recipient;
-use quorate_api::{Args, CommandId as Id, OwnedArgs, Spec};
+use quorate_api::{Args, OwnedArgs, Spec};
 use quorate_env::Mono;
 use quorate_keyspace::{Patience, blocked_on};
 
@@ -65,34 +65,15 @@ impl Blocked {
         // Round the remaining time up to at least 1 ms: a timeout of 0 would block indefinitely,
         // and the command must not time out early.
         let ms = deadline.since(now).max(Duration::from_nanos(1)).as_nanos().div_ceil(1_000_000);
-        let seconds = format!("{}.{:03}", ms / 1000, ms % 1000);
-        let ms = ms.to_string();
-        let (at, time) = match spec.id {
-            _ if spec.family == Family::Stream => (block_timeout_position(args), &ms),
-            Id::Blmpop | Id::Bzmpop => (Some(1), &seconds),
-            _ => (Some(args.len() - 1), &seconds),
+        let time = if spec.timeout == Some(Timeout::BlockOption) {
+            ms.to_string()
+        } else {
+            format!("{}.{:03}", ms / 1000, ms % 1000)
         };
-        if let Some(word) = at.and_then(|at| words.get_mut(at)) {
+        if let Some(word) = spec.timeout_position(args).and_then(|at| words.get_mut(at)) {
             *word = time.as_bytes();
         }
         OwnedArgs::new(words)
-    }
-}
-
-/// Returns the argument position of the value of the last `BLOCK` option in `XREAD` or
-/// `XREADGROUP`. Skips the names after `GROUP`, because a consumer group could be called "BLOCK".
-fn block_timeout_position(args: Args<'_>) -> Option<usize> {
-    let mut at = 1;
-    let mut found = None;
-    loop {
-        let is = |name: &str| args.at(at).eq_ignore_ascii_case(name.as_bytes());
-        if at >= args.len() || is("STREAMS") {
-            return found;
-        }
-        if is("BLOCK") {
-            found = Some(at + 1);
-        }
-        at += if is("GROUP") { 3 } else { 1 };
     }
 }
 

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use quorate_api::scope::{FullScope, Scope, is_divided};
-use quorate_api::{Args, Call, CommandId as Id, OwnedArgs, OwnedCall, Reply, Spec, Transaction};
+use quorate_api::scope::{FullScope, Scope};
+use quorate_api::{Args, Call, OwnedArgs, OwnedCall, Reply, Spec, Transaction};
 
 use super::layout::Layout;
 use super::part::{Part, PartScope, Side};
@@ -68,14 +68,15 @@ pub(super) fn reduce_command(
     args: Args<'_>,
     indexes: impl Iterator<Item = usize>,
 ) -> OwnedArgs {
-    let args_per_key = match spec.id {
-        Id::Mset => 2,
-        id if is_divided(id) => 1,
-        _ => return args.into(),
-    };
-    let kept = indexes.flat_map(|index| index..index + args_per_key);
-    let path = (spec.id == Id::JsonMget).then(|| args.len() - 1);
-    OwnedArgs::new([0].into_iter().chain(kept).chain(path).map(|index| args.at(index)))
+    if spec.has_single_key() {
+        return args.into();
+    }
+    let kept = indexes.flat_map(|index| index..index + spec.args_per_key());
+    // Every part needs the arguments after the last key, such as the path of JSON.MGET.
+    let shared_count =
+        usize::try_from(-1 - spec.keys.last).expect("the number of keys is variable");
+    let shared = args.len() - shared_count..args.len();
+    OwnedArgs::new([0].into_iter().chain(kept).chain(shared).map(|index| args.at(index)))
 }
 
 /// The position at which each command of a transaction starts.

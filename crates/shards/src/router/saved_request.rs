@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use quorate_api::command::Family;
+use quorate_api::scope::Request;
 use quorate_api::{Args, Call, Consistency, Idempotency, OwnedArgs, Span, Spec, Transaction};
 
 use super::blocked::Blocked;
@@ -128,6 +129,14 @@ impl BufferPool {
 }
 
 impl Work {
+    #[inline]
+    pub(super) fn as_request(&self) -> Request<'_> {
+        match self {
+            Self::Command(command) => Request::Command(command.as_call()),
+            Self::Transaction(transaction) => Request::Transaction(transaction),
+        }
+    }
+
     /// Returns whether `predicate` is true for the command, or for any command of the transaction.
     #[inline]
     pub(super) fn any_call(&self, predicate: impl Fn(Call<'_>) -> bool) -> bool {

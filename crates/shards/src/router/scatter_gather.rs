@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::command::Merge;
 use quorate_api::limits::KEY_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
-use quorate_api::scope::matched_start;
+use quorate_api::scope::{Recipients, matched_start};
 use quorate_api::shards::ShardId;
-use quorate_api::{Answer, Call, CommandId as Id, Error, Reply};
+use quorate_api::{Answer, Call, Error, Reply, Transaction};
 use quorate_env::Rng;
 use quorate_node::planted::{self, Planted};
 
@@ -23,26 +24,23 @@ use super::saved_request::Work;
 use super::submission::Kind;
 use super::{scan, search};
 
-/// How the replies from several groups are merged into one reply for the client.
-enum Merge {
-    /// All groups return the same reply, so the first reply is used.
+/// Merges the replies to one request. Extends the command's [`Merge`] with the values that it
+/// needs from the request.
+pub(super) enum Merger {
     First,
     Sum,
-    /// For `FT._LIST`: the union of sets.
     Union,
-    /// For a command on a search index: the reply of the shard that has the index.
-    Index,
-    /// For `SCRIPT EXISTS`: the element-wise logical AND of arrays of 0 and 1.
     And,
     /// The arrays are joined, and truncated to this many elements.
     Concatenate(usize),
-    /// For `MGET`: the values are arranged in the order of the client's keys.
     Values,
-    /// For `RANDOMKEY`: each shard returns its key count and one key. The stored random number
-    /// selects a shard, weighted by key count.
-    Random(u64),
+    /// Each shard returns its key count and one key. The stored random number selects a shard,
+    /// weighted by key count.
+    RandomKey(u64),
     Scan,
     Page(Listing),
+    /// The reply of the shard that has the search index.
+    Index,
     Transaction(CommandStarts),
 }
 
@@ -51,7 +49,7 @@ pub(super) struct ScatterGather {
     /// Invariant: an in-flight part keeps its index, because responses are matched to parts by
     /// index.
     pub(super) parts: Vec<Part>,
-    merge: Merge,
+    merger: Merger,
 }
 
 /// Returns a whole-shard part for each shard that can have keys which `call` matches.
@@ -74,54 +72,39 @@ fn parts_for_descendants(layout: &Rc<Layout>, before: &Layout, shard: ShardId) -
 impl ScatterGather {
     /// [Divides](divide) a request by its keys. Returns an error reply if a key is too long.
     #[inline(never)]
-    pub(super) fn by_keys(layout: &Rc<Layout>, work: &Work) -> Result<Box<Self>, Reply> {
+    pub(super) fn by_keys(
+        layout: &Rc<Layout>,
+        work: &Work,
+        merger: Merger,
+    ) -> Result<Box<Self>, Reply> {
         let keys = divide::keys_of(work);
         // Validate the key lengths first. Otherwise only the shard with the oversized key would
         // reject the command, and the other shards would still execute their parts.
         if keys.iter().any(|key| key.name.len() > KEY_BYTES_MAX) {
             return Err(ReplyCause::KeyTooLarge.reply());
         }
-        let merge = match work {
-            Work::Transaction(transaction) => Merge::Transaction(CommandStarts::of(transaction)),
-            Work::Command(command) if matches!(command.spec.id, Id::Mget | Id::JsonMget) => {
-                Merge::Values
-            }
-            Work::Command(command) if command.spec.id == Id::Mset => Merge::First,
-            Work::Command(_) => Merge::Sum,
-        };
-        Ok(Box::new(Self { parts: divide::parts(layout, &keys), merge }))
+        Ok(Box::new(Self { parts: divide::parts(layout, &keys), merger }))
     }
 
-    /// Divides a command that concerns all shards, such as `DBSIZE` or `FLUSHALL`.
+    /// Creates a part for each of the `recipients` of a broadcast command, such as `DBSIZE`.
     #[inline(never)]
-    pub(super) fn by_shards(layout: &Rc<Layout>, call: &Call<'_>, rng: &dyn Rng) -> Box<Self> {
-        let all = || layout.map.iter().map(|(shard, _)| Part::for_shard(layout, shard));
-        let with_root = || [Part::for_root()].into_iter().chain(all());
-        let matching = || parts_for_matches(layout, call);
-        let (parts, merge) = match call.spec.id {
-            Id::Dbsize | Id::SlotCount => (matching(), Merge::Sum),
-            Id::Keys => (matching(), Merge::Concatenate(usize::MAX)),
-            Id::SlotKeys => {
-                // The shards reject an invalid count.
-                let count = String::from_utf8_lossy(call.args.at(2)).parse();
-                (matching(), Merge::Concatenate(count.unwrap_or(usize::MAX)))
+    pub(super) fn by_shards(
+        layout: &Rc<Layout>,
+        call: &Call<'_>,
+        recipients: Recipients,
+        merger: Merger,
+    ) -> Box<Self> {
+        let all = layout.map.iter().map(|(shard, _)| Part::for_shard(layout, shard));
+        let parts = match recipients {
+            // A page needs only the shard at the cursor in each namespace.
+            Recipients::Matching if matches!(merger, Merger::Scan) => {
+                scan::parts(layout, call, None)
             }
-            Id::KvList => (matching(), Merge::Page(Listing::parse(call.args))),
-            Id::Flushdb => (matching(), Merge::First),
-            Id::Flushall => (all().collect(), Merge::First),
-            Id::FtList => (all().collect(), Merge::Union),
-            Id::FtDropindex | Id::FtInfo | Id::FtSearch => (all().collect(), Merge::Index),
-            // These commands also go to the root group, which runs scripts without keys and stores
-            // the state of an import.
-            Id::ScriptLoad | Id::ScriptFlush | Id::ImportEnd => {
-                (with_root().collect(), Merge::First)
-            }
-            Id::ScriptExists => (with_root().collect(), Merge::And),
-            Id::Randomkey => (matching(), Merge::Random(rng.next_u64())),
-            Id::Scan => (scan::parts(layout, call, None), Merge::Scan),
-            _ => unreachable!("{} needs all shards, and can't be divided", call.spec.name),
+            Recipients::Matching => parts_for_matches(layout, call),
+            Recipients::AllShards => all.collect(),
+            Recipients::AllGroups => [Part::for_root()].into_iter().chain(all).collect(),
         };
-        Box::new(Self { parts, merge })
+        Box::new(Self { parts, merger })
     }
 
     /// Divides each held part again if it is no longer valid under `layout`. If the layout has lost
@@ -170,13 +153,14 @@ impl ScatterGather {
             }
         }
         let answer = match self.failure(kind, &answers) {
-            _ if matches!(self.merge, Merge::Index) => search::merge(kind, answers),
+            _ if matches!(self.merger, Merger::Index) => search::merge(kind, answers),
             Some(failure) => {
                 root.free(Box::new(answers));
                 failure
             }
             None => {
-                let merged = self.merge.apply(answers.into_iter().flatten().collect(), &self.parts);
+                let merged =
+                    self.merger.apply(answers.into_iter().flatten().collect(), &self.parts);
                 merged.ok_or_else(|| {
                     Error::unknown("the shards returned replies that can't be merged")
                 })
@@ -218,7 +202,30 @@ fn as_integer(reply: &Reply) -> Option<i64> {
     if let Reply::Int(number) = reply { Some(*number) } else { None }
 }
 
-impl Merge {
+impl Merger {
+    pub(super) fn new(merge: Merge, call: &Call<'_>, rng: &dyn Rng) -> Self {
+        match merge {
+            Merge::First => Self::First,
+            Merge::Sum => Self::Sum,
+            Merge::Union => Self::Union,
+            Merge::And => Self::And,
+            Merge::Concatenate => Self::Concatenate(usize::MAX),
+            Merge::Truncate => {
+                // The shards reject an invalid count.
+                let count = String::from_utf8_lossy(call.args.at(call.args.len() - 1)).parse();
+                Self::Concatenate(count.unwrap_or(usize::MAX))
+            }
+            Merge::Values => Self::Values,
+            Merge::RandomKey => Self::RandomKey(rng.next_u64()),
+            Merge::Scan => Self::Scan,
+            Merge::Page => Self::Page(Listing::parse(call.args)),
+        }
+    }
+
+    pub(super) fn of_transaction(transaction: &Transaction) -> Self {
+        Self::Transaction(CommandStarts::of(transaction))
+    }
+
     /// Merges the parts' replies into one reply. Returns `None` if a reply does not have the type
     /// that the command should return.
     fn apply(&self, replies: Vec<Reply>, parts: &[Part]) -> Option<Reply> {
@@ -237,7 +244,7 @@ impl Merge {
                 Reply::Array(lists(replies)?.into_iter().flatten().take(*most).collect())
             }
             Self::Values => values(lists(replies)?, parts)?,
-            Self::Random(random) => random_key(&lists(replies)?, *random)?,
+            Self::RandomKey(random) => random_key(&lists(replies)?, *random)?,
             Self::Scan => scan::merge(lists(replies)?, parts)?,
             Self::Transaction(starts) => starts.merge(lists(replies)?, parts)?,
             Self::Page(listing) => listing.merge(lists(replies)?)?,

@@ -1,8 +1,11 @@
 //! A submission is one command or transaction from a client. The router divides a submission into
 //! parts, each of which is one request to one Raft group.
 
-use quorate_api::command::format_refusal;
-use quorate_api::scope::{FullScope, Need, Scope, changes_shared, is_divided, several_slots};
+use std::rc::Rc;
+
+use quorate_api::command::{Routing, format_refusal};
+use quorate_api::prefix::PrefixSet;
+use quorate_api::scope::{Decision, FullScope, Need, Recipients, Scope, decide, several_slots};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
 use quorate_env::Mono;
@@ -12,7 +15,7 @@ use super::layout::{Layout, NewNamespace};
 use super::part::{Part, PartScope, Side, State};
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
-use super::scatter_gather::ScatterGather;
+use super::scatter_gather::{Merger, ScatterGather};
 use super::script_cache::Sha;
 
 pub(super) enum Parts {
@@ -47,50 +50,55 @@ impl Parts {
     #[inline]
     pub(super) fn route(work: &Work, routes: &Routes) -> Result<Self, Reply> {
         let layout = &routes.layout;
-        let namespaces = layout.map.namespaces();
-        let scope = match work {
-            _ if !layout.has_shards() => return Ok(Self::One(unsharded_part(work, layout))),
-            _ if work.any_call(|call| call.spec.format > OLDEST_FORMAT)
-                && let Some(refusal) = too_new(work, routes) =>
-            {
-                return Err(refusal);
-            }
-            Work::Transaction(transaction) => match namespaces.scope_of_transaction(transaction) {
-                Ok(scope) => check_one_shard(scope, layout)?,
-                Err(_)
-                    if namespaces.divides_cache_transaction(&routes.root.caches(), transaction) =>
-                {
-                    return ScatterGather::by_keys(layout, work).map(Self::Many);
-                }
-                Err(rejection) => {
-                    let range = namespaces.range_with_watches(transaction).ok_or(rejection)?;
-                    check_one_shard(range, layout)?
-                }
-            },
-            Work::Command(command) => {
-                let call = command.as_call();
-                match namespaces.need(call.db, call.spec, call.args)? {
-                    Need::One(scope) => scope,
-                    Need::Nothing => namespaces.scope_without_keys(call.db),
-                    Need::SeveralSlots => return Self::divide(work, &call, routes),
-                    Need::AllShards => {
-                        let rng = &*routes.env.rng;
-                        return Ok(Self::Many(ScatterGather::by_shards(layout, &call, rng)));
-                    }
-                }
-            }
-        };
-        Ok(Self::One(Part::for_scope(layout, scope, |new| side_of(work, new))))
+        if !layout.has_shards() {
+            return Ok(Self::One(unsharded_part(work, layout)));
+        }
+        if work.any_call(|call| call.spec.format > OLDEST_FORMAT)
+            && let Some(refusal) = too_new(work, routes)
+        {
+            return Err(refusal);
+        }
+        match decide(layout.map.namespaces(), || routes.root.caches(), work.as_request()) {
+            Decision::One(scope) => Ok(Self::for_scope(work, layout, scope)),
+            decision => Self::execute(decision, work, routes),
+        }
     }
 
-    /// Routes the command `call` of `work`, whose keys have several scopes.
+    #[inline]
+    fn for_scope(work: &Work, layout: &Rc<Layout>, scope: FullScope) -> Self {
+        Self::One(Part::for_scope(layout, scope, |new| side_of(work, new)))
+    }
+
+    /// Creates the parts that `decision` asks for. This function stays out of line, so that it adds
+    /// no cost to a request with one scope.
     #[inline(never)]
-    fn divide(work: &Work, call: &Call<'_>, routes: &Routes) -> Result<Self, Reply> {
-        let namespaces = routes.layout.map.namespaces();
-        if is_divided(call.spec.id) || namespaces.divides_cache_write(&routes.root.caches(), call) {
-            return ScatterGather::by_keys(&routes.layout, work).map(Self::Many);
-        }
-        Err(namespaces.several_scopes(call.db, call.spec, call.args))
+    fn execute(decision: Decision, work: &Work, routes: &Routes) -> Result<Self, Reply> {
+        let layout = &routes.layout;
+        let scatter = match (decision, work) {
+            (Decision::Refused(refusal), _) => return Err(refusal),
+            (Decision::One(scope) | Decision::Import(scope) | Decision::WatchedRange(scope), _) => {
+                check_one_shard(scope, layout)?;
+                return Ok(Self::for_scope(work, layout, scope));
+            }
+            (Decision::DividedTransaction, Work::Transaction(transaction)) => {
+                ScatterGather::by_keys(layout, work, Merger::of_transaction(transaction))?
+            }
+            (Decision::Divided(merge), Work::Command(command)) => {
+                let merger = Merger::new(merge, &command.as_call(), &*routes.env.rng);
+                ScatterGather::by_keys(layout, work, merger)?
+            }
+            (Decision::Broadcast(recipients, merge), Work::Command(command)) => {
+                let call = command.as_call();
+                let merger = Merger::new(merge, &call, &*routes.env.rng);
+                ScatterGather::by_shards(layout, &call, recipients, merger)
+            }
+            (Decision::Index, Work::Command(command)) => {
+                let call = command.as_call();
+                ScatterGather::by_shards(layout, &call, Recipients::AllShards, Merger::Index)
+            }
+            (decision, _) => unreachable!("{decision:?} applies to another kind of request"),
+        };
+        Ok(Self::Many(scatter))
     }
 }
 
@@ -114,27 +122,17 @@ fn too_new(work: &Work, routes: &Routes) -> Option<Reply> {
 /// Returns which side of the planned split would execute `work`.
 #[cold]
 fn side_of(work: &Work, new: &NewNamespace) -> Side {
-    let scope = match work {
-        Work::Transaction(transaction) => new.namespaces.scope_of_transaction(transaction).ok(),
-        Work::Command(command) => {
-            let Call { db, spec, args, .. } = command.as_call();
-            match new.namespaces.need(db, spec, args) {
-                Ok(Need::One(scope)) => Some(scope),
-                Ok(Need::Nothing) => Some(new.namespaces.scope_without_keys(db)),
-                Ok(Need::SeveralSlots | Need::AllShards) | Err(_) => None,
-            }
-        }
-    };
-    match scope {
-        Some(scope) if scope.namespace == new.id => Side::Child,
-        Some(_) => Side::Parent,
-        None => Side::Both,
+    // The cache list is irrelevant, because divided and refused requests have the same side.
+    match decide(&new.namespaces, || PrefixSet::EMPTY, work.as_request()) {
+        Decision::One(scope) | Decision::Import(scope) if scope.namespace == new.id => Side::Child,
+        Decision::One(_) | Decision::Import(_) => Side::Parent,
+        _ => Side::Both,
     }
 }
 
 /// Checks that one shard owns the scope of a transaction. Only an import's transaction, or one that
 /// watches other slots, can span several slots.
-fn check_one_shard(full: FullScope, layout: &Layout) -> Result<FullScope, Reply> {
+fn check_one_shard(full: FullScope, layout: &Layout) -> Result<(), Reply> {
     if let Scope::Slots { first, last } = full.scope
         && first != last
     {
@@ -144,7 +142,7 @@ fn check_one_shard(full: FullScope, layout: &Layout) -> Result<FullScope, Reply>
             return Err(several_slots());
         }
     }
-    Ok(full)
+    Ok(())
 }
 
 /// Routes `work` to the root group while the cluster has no shards. Cross-slot restrictions are not
@@ -206,7 +204,7 @@ impl Submission {
             Kind::Write
         };
         let changes_shared_state = matches!(&parts, Parts::One(part) if part.shard == ShardId::ROOT)
-            && work.any_call(|call| changes_shared(call.spec.id));
+            && work.any_call(|call| call.spec.routing == Routing::Shared);
         Self {
             saved: Some(saved),
             parts,

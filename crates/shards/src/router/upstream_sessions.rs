@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_api::acl::AclVersion;
-use quorate_api::command::{self, Family};
+use quorate_api::command::{self, Family, Merge, Routing};
 use quorate_api::delivery::{DELIVERY_FORMAT, Recipient};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
@@ -371,7 +371,7 @@ impl UpstreamSessions {
             (PartScope::Keys(_, positions), _) => {
                 Rewrite::Command(spec, reduce_command(spec, args, positions.iter().copied()))
             }
-            (PartScope::Shard(_), _) if spec.id == Id::Randomkey => {
+            (PartScope::Shard(_), _) if spec.routing == Routing::Database(Merge::RandomKey) => {
                 let calls = [command::spec(Id::Dbsize), spec].map(|spec| {
                     let args = OwnedArgs::new([spec.name]);
                     OwnedCall { spec, db, args, consistency, idempotency: None }

@@ -1,0 +1,143 @@
+//! Decides how a sharded cluster handles a request. The router executes the decision, and the shard
+//! planner and the cross-slot counter only inspect it, so their predictions match the router.
+
+use std::borrow::Borrow;
+
+use super::compound::{Calls, Queued, queued};
+use super::{FullScope, Need};
+use crate::command::{Merge, Routing};
+use crate::namespace::Namespaces;
+use crate::prefix::PrefixSet;
+use crate::{Call, Reply, Transaction};
+
+/// A command or a transaction from a client.
+#[derive(Clone, Copy, Debug)]
+pub enum Request<'a> {
+    /// A command outside a transaction.
+    Command(Call<'a>),
+    /// The commands between MULTI and EXEC, with the watched keys.
+    Transaction(&'a Transaction),
+}
+
+/// How a sharded cluster handles a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Decision {
+    /// The group that owns this scope executes the request.
+    One(FullScope),
+    /// The transaction of an import, which has chosen a range of slots that one shard owns.
+    Import(FullScope),
+    /// A transaction that watches keys in other slots. The transaction is accepted only while one
+    /// shard owns this whole range, which depends on the current shard map.
+    WatchedRange(FullScope),
+    /// Each shard that owns some of the keys executes the command for those keys.
+    Divided(Merge),
+    /// Each shard executes a transaction with only the cache writes to its own keys.
+    DividedTransaction,
+    /// Each of the recipients executes the whole command.
+    Broadcast(Recipients, Merge),
+    /// The shard that has the search index executes the command. The namespaces do not reveal which
+    /// shard that is.
+    Index,
+    /// The request fails with this error, and has no effect.
+    Refused(Reply),
+}
+
+/// The groups that receive a broadcast command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipients {
+    /// The shards that can have keys which the command matches.
+    Matching,
+    /// All shards.
+    AllShards,
+    /// All shards and the root group.
+    AllGroups,
+}
+
+impl Decision {
+    /// Returns true unless the request is accepted with every number of shards.
+    pub fn may_be_refused(&self) -> bool {
+        match self {
+            Self::WatchedRange(_) | Self::Refused(_) => true,
+            Self::One(_)
+            | Self::Import(_)
+            | Self::Divided(_)
+            | Self::DividedTransaction
+            | Self::Broadcast(..)
+            | Self::Index => false,
+        }
+    }
+}
+
+/// Decides how a cluster with these `namespaces` handles `request`.
+///
+/// `caches` returns the cache list. It is called only for a request with several scopes, because
+/// routers share the list between threads.
+#[inline]
+pub fn decide<C: Borrow<PrefixSet>>(
+    namespaces: &Namespaces,
+    caches: impl FnOnce() -> C,
+    request: Request<'_>,
+) -> Decision {
+    match request {
+        Request::Command(call) => match namespaces.need(call.db, call.spec, call.args) {
+            Ok(Need::One(scope)) => Decision::One(scope),
+            Ok(Need::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
+            Ok(Need::SeveralSlots) => decide_division(namespaces, caches, &call),
+            Ok(Need::AllShards) => decide_broadcast(call.spec.routing),
+            Err(refusal) => Decision::Refused(refusal),
+        },
+        Request::Transaction(transaction) => {
+            decide_transaction(namespaces, caches, &queued(transaction))
+        }
+    }
+}
+
+/// Decides on a command whose keys have several scopes.
+#[inline(never)]
+fn decide_division<C: Borrow<PrefixSet>>(
+    namespaces: &Namespaces,
+    caches: impl FnOnce() -> C,
+    call: &Call<'_>,
+) -> Decision {
+    match call.spec.routing {
+        Routing::Divided(merge) => Decision::Divided(merge),
+        Routing::CacheWrite if namespaces.divides_cache_write(caches().borrow(), call) => {
+            Decision::Divided(Merge::First)
+        }
+        _ => Decision::Refused(namespaces.several_scopes(call.db, call.spec, call.args)),
+    }
+}
+
+/// Decides on a command that needs [all shards](Need::AllShards).
+#[inline(never)]
+fn decide_broadcast(routing: Routing) -> Decision {
+    match routing {
+        Routing::Database(merge) | Routing::Slot(merge) => {
+            Decision::Broadcast(Recipients::Matching, merge)
+        }
+        Routing::AllShards(merge) => Decision::Broadcast(Recipients::AllShards, merge),
+        Routing::AllGroups(merge) => Decision::Broadcast(Recipients::AllGroups, merge),
+        Routing::Index => Decision::Index,
+        other => unreachable!("a command with the routing {other:?} never needs all shards"),
+    }
+}
+
+#[inline(never)]
+#[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
+    namespaces: &Namespaces,
+    caches: impl FnOnce() -> C,
+    queued: &Queued<'_, impl Calls<'a>>,
+) -> Decision {
+    if queued.is_of_import() {
+        return namespaces.scope_of_import(queued).map_or_else(Decision::Refused, Decision::Import);
+    }
+    let refusal = match namespaces.scope_of_all(queued.calls.clone(), queued.watches) {
+        Ok(scope) => return Decision::One(scope),
+        Err(refusal) => refusal,
+    };
+    if namespaces.divides_queued(caches().borrow(), queued) {
+        return Decision::DividedTransaction;
+    }
+    namespaces.watched_range(queued).map_or(Decision::Refused(refusal), Decision::WatchedRange)
+}
