@@ -4,6 +4,7 @@
 mod namespaces;
 mod quotas;
 mod splits;
+mod undo;
 
 use std::fs;
 use std::path::Path;
