@@ -18,7 +18,7 @@ mod refused;
 
 pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
 pub use self::compound::Denial;
-pub use self::decision::{Decision, Recipients, Request, decide};
+pub use self::decision::{Decision, Recipients, ClientRequest, decide};
 pub use self::errors::{is_cross_slot, several_slots};
 pub use self::full::FullScope;
 pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};

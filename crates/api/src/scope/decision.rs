@@ -12,7 +12,7 @@ use crate::{Call, Reply, Transaction};
 
 /// A command or a transaction from a client.
 #[derive(Clone, Copy, Debug)]
-pub enum Request<'a> {
+pub enum ClientRequest<'a> {
     /// A command outside a transaction.
     Command(Call<'a>),
     /// The commands between MULTI and EXEC, with the watched keys.
@@ -76,17 +76,17 @@ impl Decision {
 pub fn decide<C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,
-    request: Request<'_>,
+    request: ClientRequest<'_>,
 ) -> Decision {
     match request {
-        Request::Command(call) => match namespaces.need(call.db, call.spec, call.args) {
+        ClientRequest::Command(call) => match namespaces.need(call.db, call.spec, call.args) {
             Ok(Need::One(scope)) => Decision::One(scope),
             Ok(Need::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
             Ok(Need::SeveralSlots) => decide_division(namespaces, caches, &call),
             Ok(Need::AllShards) => decide_broadcast(call.spec.routing),
             Err(refusal) => Decision::Refused(refusal),
         },
-        Request::Transaction(transaction) => {
+        ClientRequest::Transaction(transaction) => {
             decide_transaction(namespaces, caches, &queued(transaction))
         }
     }

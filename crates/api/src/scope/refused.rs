@@ -2,7 +2,7 @@
 
 use super::compound::Queued;
 use super::decision::decide_transaction;
-use super::{Request, decide};
+use super::{ClientRequest, decide};
 use crate::command::{self, Keys, Routing};
 use crate::namespace::SLOTS_ONLY;
 use crate::prefix::PrefixSet;
@@ -70,7 +70,7 @@ pub fn refuses(db: u8, spec: &Spec, args: Args<'_>) -> bool {
     let spec = command::spec(spec.id);
     let call = Call { spec, db, args, consistency: Consistency::Configured, idempotency: None };
     is_of_clients(spec)
-        && decide(&SLOTS_ONLY, || PrefixSet::EMPTY, Request::Command(call)).may_be_refused()
+        && decide(&SLOTS_ONLY, || PrefixSet::EMPTY, ClientRequest::Command(call)).may_be_refused()
 }
 
 /// Like [`refuses`], for these commands as one transaction. The transactions of an import are

@@ -63,7 +63,7 @@ fn the_routing_of_a_command_determines_the_decision() {
         ("FT.SEARCH books *", Decision::Index),
     ] {
         let call = call(0, line);
-        let decision = decide(&SLOTS_ONLY, || &caches, Request::Command(call.as_call()));
+        let decision = decide(&SLOTS_ONLY, || &caches, ClientRequest::Command(call.as_call()));
         assert_eq!(decision, expected, "{line}");
     }
 }
@@ -72,7 +72,7 @@ fn the_routing_of_a_command_determines_the_decision() {
 fn a_watch_in_another_slot_depends_on_the_map_and_so_counts_as_refused() {
     let watches = vec![Watch { db: 0, key: "b".into(), revision: 0, seen: 0 }];
     let transaction = Transaction { watches, calls: vec![call(0, "SET a 1")], idempotency: None };
-    let decision = decide(&SLOTS_ONLY, || PrefixSet::EMPTY, Request::Transaction(&transaction));
+    let decision = decide(&SLOTS_ONLY, || PrefixSet::EMPTY, ClientRequest::Transaction(&transaction));
     assert_eq!(decision, Decision::WatchedRange(Scope::Slots { first: 3300, last: 15_495 }.into()));
     assert!(decision.may_be_refused());
 }

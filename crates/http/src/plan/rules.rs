@@ -3,7 +3,7 @@
 use quorate_api::command::{Family, Flags, Routing};
 use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::prefix::{Prefix, PrefixSet};
-use quorate_api::scope::{FullScope, Request, decide, named_keys, searched_prefixes};
+use quorate_api::scope::{FullScope, ClientRequest, decide, named_keys, searched_prefixes};
 use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{Observed, ScriptRun};
 use quorate_api::{Call, OwnedCall};
@@ -68,8 +68,8 @@ impl Rules {
 
     fn refuses(&self, table: &Namespaces, request: Observed<'_>) -> bool {
         let request = match request {
-            Observed::Command(_, call) => Request::Command(call),
-            Observed::Transaction(_, transaction) => Request::Transaction(transaction),
+            Observed::Command(_, call) => ClientRequest::Command(call),
+            Observed::Transaction(_, transaction) => ClientRequest::Transaction(transaction),
             Observed::ScriptCall(_, run, Call { db, spec, args, .. }) => {
                 return table.admit_call(scope_of_run(table, run), db, spec, args).is_err();
             }

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use quorate_api::command::Family;
-use quorate_api::scope::Request;
+use quorate_api::scope::ClientRequest;
 use quorate_api::{Args, Call, Consistency, Idempotency, OwnedArgs, Span, Spec, Transaction};
 
 use super::blocked::Blocked;
@@ -130,10 +130,10 @@ impl BufferPool {
 
 impl Work {
     #[inline]
-    pub(super) fn as_request(&self) -> Request<'_> {
+    pub(super) fn as_request(&self) -> ClientRequest<'_> {
         match self {
-            Self::Command(command) => Request::Command(command.as_call()),
-            Self::Transaction(transaction) => Request::Transaction(transaction),
+            Self::Command(command) => ClientRequest::Command(command.as_call()),
+            Self::Transaction(transaction) => ClientRequest::Transaction(transaction),
         }
     }
 
