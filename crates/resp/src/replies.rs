@@ -14,7 +14,7 @@ use quorate_api::audit::OpenRecord;
 use quorate_api::channels::Telling;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Answer, Error, Message, OwnedArgs, OwnedCall, Reply};
+use quorate_api::{Answer, Error, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
 use crate::buffers::Buffers;
@@ -66,8 +66,6 @@ pub(crate) enum Awaited {
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
     /// It answers the transaction around this FLUSHDB, FLUSHALL or SWAPDB.
     Flush { of: Counted, call: OwnedCall, muted: bool },
-    /// The names of all indexes, which the FT.CREATE with `args` must check first.
-    IndexNames { of: Counted, args: OwnedArgs, muted: bool },
     /// It answers a blocking command.
     Waiting { of: Counted, due: Due, muted: bool },
     /// It answers the translation of a command.

@@ -55,6 +55,8 @@ mod export;
 mod front;
 mod group;
 mod group_set;
+mod index_creation;
+mod index_locations;
 mod layout;
 mod listing;
 mod part;

@@ -124,10 +124,6 @@ impl Session {
                 self.muted = muted;
                 self.flushed(of, &call, answer);
             }
-            Awaited::IndexNames { of, args, muted } => {
-                self.muted = muted;
-                self.create_index(of, args.as_args(), answer);
-            }
             Awaited::User { of, request, muted } => {
                 self.muted = muted;
                 self.user_set(of, request, answer);

@@ -221,6 +221,12 @@ impl Client {
             response = Err(Error::moved()).into();
         }
         part.complete(response);
+        if let Parts::Many(scatter) = parts
+            && scatter.widen(routes)
+        {
+            self.mode = Mode::RecheckPending;
+            return;
+        }
         if self.mode != Mode::Direct {
             self.mode = Mode::RecheckPending;
         } else if submission.is_answered() {
@@ -378,7 +384,7 @@ impl Client {
                 (response, changes_shared_state)
             }
             Parts::One(_) => unreachable!("it is answered"),
-            Parts::Many(scatter) => (scatter.into_response(kind, &*routes.root), false),
+            Parts::Many(scatter) => (scatter.into_response(kind, routes), false),
         })
     }
 

@@ -113,6 +113,11 @@ impl Part {
         part
     }
 
+    /// Creates one part for all data of each shard.
+    pub(super) fn for_all_shards(layout: &Rc<Layout>) -> Vec<Self> {
+        layout.map.iter().map(|(shard, _)| Self::for_shard(layout, shard)).collect()
+    }
+
     /// Creates a part for the group that owns `scope`. `side` is called only if that group is about
     /// to give a namespace away.
     #[inline]

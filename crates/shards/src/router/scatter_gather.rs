@@ -16,11 +16,12 @@ use quorate_node::planted::{self, Planted};
 
 use super::divide::{self, CommandStarts};
 use super::exchange::Response;
-use super::group::RootServices;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::part::{Part, PartScope, State};
+use super::routes::Routes;
 use super::saved_request::Work;
+use super::search::IndexLookup;
 use super::submission::Kind;
 use super::{scan, search};
 
@@ -40,7 +41,7 @@ pub(super) enum Merger {
     Scan,
     Page(Listing),
     /// The reply of the shard that has the search index.
-    Index,
+    Index(IndexLookup),
     Transaction(CommandStarts),
 }
 
@@ -94,17 +95,32 @@ impl ScatterGather {
         recipients: Recipients,
         merger: Merger,
     ) -> Box<Self> {
-        let all = layout.map.iter().map(|(shard, _)| Part::for_shard(layout, shard));
         let parts = match recipients {
             // A page needs only the shard at the cursor in each namespace.
             Recipients::Matching if matches!(merger, Merger::Scan) => {
                 scan::parts(layout, call, None)
             }
             Recipients::Matching => parts_for_matches(layout, call),
-            Recipients::AllShards => all.collect(),
-            Recipients::AllGroups => [Part::for_root()].into_iter().chain(all).collect(),
+            Recipients::AllShards => Part::for_all_shards(layout),
+            Recipients::AllGroups => {
+                [Part::for_root()].into_iter().chain(Part::for_all_shards(layout)).collect()
+            }
         };
         Box::new(Self { parts, merger })
+    }
+
+    /// Creates the parts for a command that names a search index.
+    pub(super) fn by_index(call: &Call<'_>, routes: &Routes) -> Box<Self> {
+        let (lookup, parts) = IndexLookup::begin(call, routes);
+        Box::new(Self { parts, merger: Merger::Index(lookup) })
+    }
+
+    /// Creates new held parts if the responses so far show that other shards must be asked. Returns
+    /// whether there are new parts.
+    #[inline(never)]
+    pub(super) fn widen(&mut self, routes: &Routes) -> bool {
+        let Merger::Index(lookup) = &mut self.merger else { return false };
+        lookup.widen(&mut self.parts, routes)
     }
 
     /// Divides each held part again if it is no longer valid under `layout`. If the layout has lost
@@ -143,7 +159,7 @@ impl ScatterGather {
     /// Merges the responses of all parts into the response for the client. Every part must be
     /// complete.
     #[inline(never)]
-    pub(super) fn into_response(mut self, kind: Kind, root: &dyn RootServices) -> Response {
+    pub(super) fn into_response(mut self, kind: Kind, routes: &Routes) -> Response {
         let mut execution_time = Duration::ZERO;
         let mut answers = Vec::with_capacity(self.parts.len());
         for part in &mut self.parts {
@@ -152,10 +168,13 @@ impl ScatterGather {
                 answers.push(response.answer);
             }
         }
+        if let Merger::Index(lookup) = self.merger {
+            let answer = lookup.finish(kind, &self.parts, answers, routes);
+            return Response { answer, execution_time, reservation: None };
+        }
         let answer = match self.failure(kind, &answers) {
-            _ if matches!(self.merger, Merger::Index) => search::merge(kind, answers),
             Some(failure) => {
-                root.free(Box::new(answers));
+                routes.root.free(Box::new(answers));
                 failure
             }
             None => {
@@ -232,7 +251,8 @@ impl Merger {
         let lists =
             |replies: Vec<Reply>| replies.into_iter().map(into_array).collect::<Option<Vec<_>>>();
         Some(match self {
-            Self::First | Self::Index => replies.into_iter().next()?,
+            Self::First => replies.into_iter().next()?,
+            Self::Index(_) => unreachable!("the lookup merges failures, too"),
             Self::Union => search::union(replies)?,
             Self::Sum => Reply::Int(replies.iter().map(as_integer).sum::<Option<_>>()?),
             Self::And => {

@@ -1,15 +1,97 @@
-//! Merges the responses to search commands. A router does not know which shard has an index, so
-//! the router sends those commands to all shards.
+//! Routes the commands that name a search index, and merges their responses.
+//!
+//! Only the shards know where an index is. The router therefore asks all shards once, and then
+//! [remembers](super::index_locations) the shard that has the index. `FT.DROPINDEX` always goes to
+//! all shards, so that it also removes a second index of the same name.
 
 use quorate_api::search::{no_such_index, unknown_index};
-use quorate_api::{Answer, Error, Reply};
+use quorate_api::{Answer, Call, Error, Reply};
 
+use super::index_locations::{CONFIRMATION_INTERVAL, Certainty, IndexName, Location};
+use super::part::Part;
+use super::routes::Routes;
 use super::submission::Kind;
+
+/// The search for the shard that has the index of one command.
+pub(super) struct IndexLookup {
+    name: IndexName,
+    /// False while the command has gone only to the remembered shard.
+    asks_all_shards: bool,
+}
+
+impl IndexLookup {
+    /// Returns the lookup for `call`, and the parts with which the lookup begins.
+    pub(super) fn begin(call: &Call<'_>, routes: &Routes) -> (Self, Vec<Part>) {
+        let name = (call.db, call.args.at(1).to_vec());
+        let mut locations = routes.node_wide.indexes.lock();
+        if call.spec.is_write() {
+            locations.forget(&name);
+        }
+        match locations.shard_for(&name, &routes.layout, routes.env.clock.now()) {
+            Some(shard) => {
+                let parts = vec![Part::for_shard(&routes.layout, shard)];
+                (Self { name, asks_all_shards: false }, parts)
+            }
+            None => (Self { name, asks_all_shards: true }, Part::for_all_shards(&routes.layout)),
+        }
+    }
+
+    /// Replaces `parts` with held parts for all shards if the remembered shard has reported the
+    /// index as missing. Returns whether the parts were replaced.
+    pub(super) fn widen(&mut self, parts: &mut Vec<Part>, routes: &Routes) -> bool {
+        if self.asks_all_shards || !parts.iter().all(|part| part.answer().is_some_and(is_missing)) {
+            return false;
+        }
+        routes.node_wide.indexes.lock().forget(&self.name);
+        self.asks_all_shards = true;
+        *parts = Part::for_all_shards(&routes.layout);
+        true
+    }
+
+    /// Records what the `answers` to `parts` reveal about the index's location, and returns the
+    /// response for the client.
+    pub(super) fn finish(
+        self,
+        kind: Kind,
+        parts: &[Part],
+        answers: Vec<Answer>,
+        routes: &Routes,
+    ) -> Answer {
+        if self.asks_all_shards && kind == Kind::Read {
+            self.record_location(parts, &answers, routes);
+        }
+        merge(kind, answers)
+    }
+
+    fn record_location(self, parts: &[Part], answers: &[Answer], routes: &Routes) {
+        let mut locations = routes.node_wide.indexes.lock();
+        let mut owners = parts.iter().zip(answers).filter(|(_, answer)| is_success(answer));
+        let Some((owner, _)) = owners.next() else { return };
+        if owners.next().is_some() {
+            return locations.forget(&self.name);
+        }
+        let certainty = if answers.iter().all(|answer| is_success(answer) || is_missing(answer)) {
+            Certainty::Confirmed
+        } else {
+            Certainty::Unconfirmed(routes.env.clock.now() + CONFIRMATION_INTERVAL)
+        };
+        let scope = owner.scope().expect("a part for a whole shard has a scope");
+        locations.remember(self.name, Location { shard: owner.shard, scope, certainty });
+    }
+}
+
+fn is_success(answer: &Answer) -> bool {
+    answer.as_ref().is_ok_and(|reply| !reply.is_error())
+}
+
+fn is_missing(answer: &Answer) -> bool {
+    let Ok(reply @ Reply::Error(_)) = answer else { return false };
+    [unknown_index(), no_such_index()].contains(reply)
+}
 
 /// Returns the response of the shard that has the index, even if other shards have failed. The
 /// index is reported as missing only if every shard says so.
-pub(super) fn merge(kind: Kind, answers: Vec<Answer>) -> Answer {
-    let is_success = |answer: &Answer| answer.as_ref().is_ok_and(|reply| !reply.is_error());
+fn merge(kind: Kind, answers: Vec<Answer>) -> Answer {
     if kind == Kind::Read && answers.iter().filter(|answer| is_success(answer)).count() > 1 {
         return Ok(Reply::err(
             "concurrent FT.CREATE commands have used this index name on several shards; drop the \
@@ -19,14 +101,15 @@ pub(super) fn merge(kind: Kind, answers: Vec<Answer>) -> Answer {
     let rank = |answer: &Answer| match answer {
         _ if is_success(answer) => 0,
         Err(Error::Unknown { .. }) => 1,
-        Ok(reply) if ![unknown_index(), no_such_index()].contains(reply) => 2,
+        Ok(_) if !is_missing(answer) => 2,
         Err(_) => 3,
         Ok(_) => 4,
     };
     answers.into_iter().min_by_key(rank).expect("a command has at least one part")
 }
 
-/// Merges the replies of `FT._LIST`.
+/// Merges the replies of `FT._LIST`. A name that two shards use appears twice, which
+/// [`index_creation`](super::index_creation) relies on.
 pub(super) fn union(replies: Vec<Reply>) -> Option<Reply> {
     let mut all = Vec::new();
     for reply in replies {

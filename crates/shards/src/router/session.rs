@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
-use quorate_api::command::Flags;
+use quorate_api::command::{Flags, Routing};
 use quorate_api::delivery::{Recipient, consumes};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
@@ -25,9 +25,9 @@ use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{ScriptCache, SharedScripts};
 use super::shared::Shared;
-use super::shared_state;
 use super::submission::{Parts, Submission};
 use super::tracker::RoutedTracker;
+use super::{index_creation, shared_state};
 
 /// The number of slow commands whose execution times a session remembers. Sessions on an unsharded
 /// node have the same limit.
@@ -46,9 +46,12 @@ pub(super) struct RoutedSession {
     id: Option<SessionId>,
     caller: Option<Rc<Caller>>,
     recipient: Option<Arc<dyn Recipient>>,
-    /// The delayed response to a change of users, functions or settings. The future resolves once
-    /// all shards have copied the change, or the wait times out.
+    /// The response to a request that takes several steps: an `FT.CREATE`, or a change of users,
+    /// functions or settings, which all shards must copy.
     delayed_response: Option<Pin<Box<dyn Future<Output = Response>>>>,
+    /// The `FT.CREATE` commands that wait for earlier requests, each with the number of responses
+    /// that precede its own.
+    index_creations: VecDeque<(u64, SavedRequest)>,
     /// The number of routed responses that the front-end has read from this session.
     responses_read: u64,
     /// The response number and the execution time of each recent slow command, newest first.
@@ -65,6 +68,7 @@ impl RoutedSession {
             caller: None,
             recipient: None,
             delayed_response: None,
+            index_creations: VecDeque::new(),
             responses_read: 0,
             execution_times: VecDeque::new(),
         }
@@ -121,8 +125,33 @@ impl RoutedSession {
                 self.blocking = saved.blocked.is_some().then(|| Box::new(saved));
                 root.submit(call);
             }
+            _ if call.spec.routing == Routing::NewIndex => self.queue_index_creation(saved),
             _ => self.route(saved, None),
         }
+    }
+
+    /// Queues a placeholder response. The creation starts when the front-end reaches that response,
+    /// and therefore after all earlier requests. Later requests are not held, so a front-end must
+    /// await the response before it submits a request that depends on the index.
+    #[cold]
+    fn queue_index_creation(&mut self, saved: SavedRequest) {
+        self.pass_to_router();
+        let earlier_responses = self.responses_read + self.outstanding() as u64;
+        self.index_creations.push_back((earlier_responses, saved));
+        self.with(|client, _| client.reject(Submission::rejected(Ok(Reply::Nil))));
+    }
+
+    #[cold]
+    fn start_index_creation(&mut self) {
+        let (_, saved) = self.index_creations.pop_front().expect("a placeholder has a creation");
+        self.delayed_response = Some(Box::pin(index_creation::start(&self.shared, saved)));
+    }
+
+    /// Routes a command with the session settings of another client, and without the additional
+    /// steps of an `FT.CREATE`.
+    pub(super) fn submit_for(&mut self, caller: &Rc<Caller>, call: Call<'_>) {
+        let saved = SavedRequest { caller: Rc::clone(caller), ..self.save(&call) };
+        self.route(saved, None);
     }
 
     /// Submits a command to `group` only, bypassing routing by key. The command's scope is all data
@@ -190,6 +219,10 @@ impl RoutedSession {
             }
             let (response, changes_shared_state) =
                 ready!(self.with(|client, routes| client.poll(routes, cx)));
+            if self.index_creations.front().is_some_and(|(at, _)| *at == self.responses_read) {
+                self.start_index_creation();
+                continue;
+            }
             if !changes_shared_state || !is_successful_change(&response.answer) {
                 break response;
             }

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::client_table::ClientTable;
 use super::exchange::Exchange;
 use super::group::{Group, RootServices};
+use super::index_locations::SharedIndexLocations;
 use super::layout::Layout;
 use super::routes::{ROOT_UPSTREAM, Route, Routes};
 use super::script_cache::SharedScripts;
@@ -40,6 +41,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 #[derive(Clone, Default)]
 pub(super) struct NodeWide {
     pub(super) scripts: SharedScripts,
+    pub(super) indexes: SharedIndexLocations,
     pub(super) rounds: Arc<Mutex<Rounds>>,
     unread_bytes: Account,
 }

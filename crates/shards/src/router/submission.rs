@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use quorate_api::command::{Routing, format_refusal};
 use quorate_api::prefix::PrefixSet;
-use quorate_api::scope::{Decision, FullScope, Need, Recipients, Scope, decide, several_slots};
+use quorate_api::scope::{Decision, FullScope, Need, Scope, decide, several_slots};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
 use quorate_env::Mono;
@@ -40,7 +40,8 @@ impl Parts {
         }
     }
 
-    /// The part at `index`. Parts are never removed, so an index remains valid.
+    /// The part at `index`. Parts are never removed while one of them is in flight, so the index
+    /// of a pending response remains valid.
     pub(super) fn at(&mut self, index: usize) -> &mut Part {
         self.all_mut().get_mut(index).expect("parts are never removed")
     }
@@ -93,8 +94,7 @@ impl Parts {
                 ScatterGather::by_shards(layout, &call, recipients, merger)
             }
             (Decision::Index, Work::Command(command)) => {
-                let call = command.as_call();
-                ScatterGather::by_shards(layout, &call, Recipients::AllShards, Merger::Index)
+                ScatterGather::by_index(&command.as_call(), routes)
             }
             (decision, _) => unreachable!("{decision:?} applies to another kind of request"),
         };

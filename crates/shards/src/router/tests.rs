@@ -5,6 +5,7 @@ mod changes;
 mod members;
 mod namespaces;
 mod random;
+mod search;
 mod world;
 
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_MAX};

@@ -11,8 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
+use quorate_api::command::Family;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::{FullScope, Need, Scope, ScopedSession};
+use quorate_api::search::{declared_prefixes, index_exists, unknown_index};
 use quorate_api::shards::{ShardId, ShardMap, Split};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{
@@ -84,6 +86,12 @@ pub(super) struct Cluster {
     /// Every executed command, with the group that executed it.
     pub(super) log: RefCell<Vec<(ShardId, OwnedCall)>>,
     pub(super) rejections: Cell<usize>,
+    /// The cluster format, if it is newer than 4.
+    pub(super) format: Cell<Option<u64>>,
+    /// The name and the key prefix of each search index. The owner of the prefix has the index.
+    pub(super) indexes: RefCell<BTreeSet<(Vec<u8>, Vec<u8>)>>,
+    /// The groups that execute no requests, as if they had no quorum.
+    pub(super) stalled: RefCell<BTreeSet<ShardId>>,
 }
 
 struct Request {
@@ -134,6 +142,7 @@ impl Cluster {
     fn due_sessions(&self) -> Vec<Rc<RefCell<State>>> {
         let mut all = self.open_sessions();
         all.retain(|it| !it.borrow().requests.is_empty() && !it.borrow().is_waiting);
+        all.retain(|it| !self.stalled.borrow().contains(&it.borrow().shard));
         all
     }
 
@@ -245,7 +254,31 @@ impl Cluster {
                 cache.queue.push([Bytes::copy_from_slice(key)].into_iter().collect());
             }
         }
+        if call.spec.family == Family::Search {
+            return self.search(call, &owns);
+        }
         self.data.borrow_mut().execute(call, acl_version, &owns)
+    }
+
+    /// Executes a simplified search command. A search returns the prefix of its index.
+    fn search(&self, call: Call<'_>, owns: &dyn Fn(u8, &[u8]) -> bool) -> Reply {
+        let mut indexes = self.indexes.borrow_mut();
+        let own = Vec::from_iter(indexes.iter().filter(|(_, prefix)| owns(0, prefix)).cloned());
+        let named = own.iter().find(|(name, _)| name == call.args.at(1));
+        match (call.spec.id, named) {
+            (Id::FtList, _) => Reply::Set(own.iter().map(|(name, _)| Reply::bulk(name)).collect()),
+            (Id::FtCreate, Some(_)) => index_exists(),
+            (Id::FtCreate, None) => {
+                indexes.insert((call.args.at(1).into(), declared_prefixes(call.args)[0].into()));
+                Reply::Ok
+            }
+            (_, None) => unknown_index(),
+            (Id::FtDropindex, Some(index)) => {
+                indexes.remove(index);
+                Reply::Ok
+            }
+            (_, Some((_, prefix))) => Reply::bulk(prefix),
+        }
     }
 }
 
@@ -269,7 +302,7 @@ impl RootServices for Member {
         Arc::clone(&self.0.caches.borrow())
     }
     fn format(&self) -> u64 {
-        4
+        self.0.format.get().unwrap_or(4)
     }
     fn free(&self, _: Box<dyn Send>) {}
 }
