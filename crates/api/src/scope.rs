@@ -12,13 +12,15 @@ mod cache_writes;
 mod commands;
 mod compound;
 mod decision;
+mod derived_keys;
 mod errors;
 mod full;
 mod refused;
 
 pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
 pub use self::compound::Denial;
-pub use self::decision::{Decision, Recipients, ClientRequest, decide};
+pub use self::decision::{ClientRequest, Decision, Recipients, decide};
+pub use self::derived_keys::{DERIVED_KEYS_FORMAT, check_derived_key};
 pub use self::errors::{is_cross_slot, several_slots};
 pub use self::full::FullScope;
 pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};

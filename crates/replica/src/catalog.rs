@@ -87,7 +87,14 @@ impl Catalog {
         keyspace: &mut Keyspace,
         record: ShardRecord,
     ) -> Result<(), EngineError> {
-        keyspace.system_put(shards::RECORD, self.shards.insert(record).encode())
+        keyspace.system_put(shards::RECORD, self.shards.insert(record).encode())?;
+        self.share_ownership(keyspace);
+        Ok(())
+    }
+
+    /// Tells `keyspace` which keys this shard serves. Must follow every change of the ownership.
+    pub(crate) fn share_ownership(&self, keyspace: &mut Keyspace) {
+        keyspace.set_served_keys(self.ownership().map(Ownership::keys));
     }
 
     /// The present and former members.

@@ -1,6 +1,8 @@
 //! Tests `quorate shard split` and `grow` with `--prefix` and `--database`.
 
+use crate::client::{command, connect};
 use crate::cluster::Cluster;
+use crate::import::backups::tell;
 use crate::quorate::{done, json, refused};
 
 #[test]
@@ -28,4 +30,53 @@ fn databases_and_prefixes_get_their_own_shards_and_other_keys_stay_together() {
     }
     cluster.tell(0, &["RENAME", "a", "b"]);
     assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "b", "cache:a"]), ["1", "3"]);
+}
+
+/// Returns the error of the last of `lines`, which are separated by ` | `.
+#[track_caller]
+fn last_error(cluster: &Cluster, lines: &str) -> String {
+    let mut connection = connect(cluster.addr(0)).unwrap();
+    let mut last = Ok(());
+    for line in lines.split(" | ") {
+        last = command(&Vec::from_iter(line.split(' '))).exec(&mut connection);
+    }
+    last.expect_err(lines).to_string()
+}
+
+#[test]
+fn sort_fails_only_if_it_reads_a_key_of_another_namespace() {
+    let mut cluster = Cluster::of(1);
+    tell(&cluster, "HSET note:1 stars 9; HSET note:2 stars 5; HSET q:1 stars 7");
+    tell(&cluster, "SADD notes note:1 note:2; SADD mixed note:1 q:1; SADD q:mixed note:1 q:1");
+    let split = ["shard", "split", "--prefix", "q:", "--force", "--watch", "1ms"];
+    done(&[&split[..], &["--addr", cluster.addr(0)]].concat());
+
+    let script = |key| format!("return(redis.pcall('SORT_RO','{key}','BY','*->stars'))");
+    for is_restarted in [false, true] {
+        if is_restarted {
+            cluster.terminate(0);
+            cluster.restart(0);
+            cluster.wait_until_ready();
+        }
+        let sorted = ["note:2", "note:1"];
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["SORT", "notes", "BY", "*->stars"]), sorted);
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["EVAL", &script("notes"), "0"]), sorted);
+        tell(&cluster, "MULTI; DEL sorted; SORT notes BY *->stars STORE sorted; EXEC");
+        assert_eq!(cluster.ask::<Vec<String>>(0, &["LRANGE", "sorted", "0", "-1"]), sorted);
+
+        let ignored = "redis.pcall('SORT_RO','mixed','BY','*->stars');return(1)";
+        for lines in [
+            "SORT mixed BY *->stars",
+            "SORT mixed BY nosort GET *->stars STORE written",
+            "MULTI | SET written 1 | SORT mixed BY *->stars | EXEC",
+            &format!("EVAL redis.call('SET','written',1);{ignored} 0"),
+            &format!("EVAL_RO {ignored} 0"),
+        ] {
+            let error = last_error(&cluster, lines);
+            assert!(error.contains(r#"key "q:1" of namespace 2"#), "{lines}: {error}");
+        }
+        assert_eq!(cluster.ask::<u64>(0, &["EXISTS", "written"]), 0);
+        let error = last_error(&cluster, "SORT q:mixed BY *->stars");
+        assert!(error.contains(r#"key "note:1" of the default namespace"#), "{error}");
+    }
 }

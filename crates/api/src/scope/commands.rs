@@ -1,5 +1,6 @@
 //! Determines the scope of a single command from its keys, databases and patterns.
 
+use super::derived_keys::sort_patterns;
 use super::{FullScope, Need, Scope};
 use crate::command::{Family, Routing};
 use crate::glob::literal_prefix;
@@ -87,7 +88,7 @@ impl Namespaces {
     }
 
     #[inline]
-    fn need_of_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
+    pub(super) fn need_of_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
         if !self.is_slots_only() {
             return self.need_of_prefixed_keys(db, spec, args);
         }
@@ -172,23 +173,6 @@ impl Namespaces {
             // The command fails or has no effect, so any shard can execute it.
             _ => Ok(self.scope_in(NamespaceId::DEFAULT, 1, || 0)),
         }
-    }
-
-    /// Refuses a SORT whose patterns may name keys outside the scope of the sorted key.
-    fn check_patterns(&self, db: u8, args: Args<'_>) -> Result<(), Reply> {
-        let own = self.scope_of_key(db, args.at(1));
-        for (option, start) in sort_patterns(args) {
-            if let Some(other) = self.under(db, start).into_iter().find(|it| *it != own.namespace) {
-                return Err(self.conflict([own, Scope::Whole.within(other)], &[(db, args.at(1))]));
-            }
-            if self.scope_under(db, start) != Some(own) {
-                return Err(Reply::err(format!(
-                    "{option} option of SORT denied in Cluster mode when keys formed by the \
-                     pattern may be in different slots."
-                )));
-            }
-        }
-        Ok(())
     }
 }
 
@@ -280,22 +264,4 @@ fn transfer_keys<'a>(db: u8, spec: &Spec, args: Args<'a>) -> [(u8, &'a [u8]); 2]
     }
     let option = (3..args.len()).rfind(|at| args.at(*at).eq_ignore_ascii_case(b"DB"));
     [source, (option.map_or(db, |at| database_at(at + 1)), args.at(2))]
-}
-
-/// Returns each BY or GET option of SORT that reads keys, with the pattern's bytes before the `*`.
-fn sort_patterns(args: Args<'_>) -> Vec<(&'static str, &[u8])> {
-    let mut patterns = Vec::new();
-    let mut at = 2;
-    while let Some(word) = args.get(at) {
-        let is = |name: &&str| word.eq_ignore_ascii_case(name.as_bytes());
-        let option = ["BY", "GET"].into_iter().find(is);
-        let pattern = args.at(at + 1);
-        if let Some(option) = option
-            && let Some(star) = pattern.iter().position(|byte| *byte == b'*')
-        {
-            patterns.push((option, pattern.split_at(star).0));
-        }
-        at += if is(&"LIMIT") { 3 } else { 1 + usize::from(option.is_some() || is(&"STORE")) };
-    }
-    patterns
 }

@@ -4,7 +4,7 @@
 
 use super::errors::cross_slot;
 use super::{FullScope, Need, Scope, is_of_import, named_keys, searched_prefixes};
-use crate::command::Family;
+use crate::command::{Family, Routing};
 use crate::namespace::Namespaces;
 use crate::{Args, CommandId as Id, Reply, Spec, Transaction, Watch};
 
@@ -82,10 +82,36 @@ impl Namespaces {
 
     pub(super) fn scope_of_all<'a>(
         &self,
-        mut calls: impl Calls<'a>,
+        calls: impl Calls<'a>,
         watches: &[Watch],
     ) -> Result<FullScope, Reply> {
-        let of_calls = calls.clone().map(|(db, spec, args)| self.scope_of_part(db, spec, args));
+        self.common_scope(calls, watches, Self::scope_of_part)
+    }
+
+    /// Like [`Namespaces::scope_of_all`], but leaves the keys that SORT derives to the shard.
+    pub(super) fn scope_of_all_with_derived_keys<'a>(
+        &self,
+        queued: &Queued<'_, impl Calls<'a>>,
+    ) -> Option<FullScope> {
+        let mut routings = queued.calls.clone().map(|(_, spec, _)| spec.routing);
+        if !routings.any(|routing| routing == Routing::KeysAndPatterns) {
+            return None;
+        }
+        self.common_scope(
+            queued.calls.clone(),
+            queued.watches,
+            Self::scope_of_part_with_derived_keys,
+        )
+        .ok()
+    }
+
+    fn common_scope<'a>(
+        &self,
+        mut calls: impl Calls<'a>,
+        watches: &[Watch],
+        scope_of: impl Fn(&Self, u8, &Spec, Args<'_>) -> Result<Option<FullScope>, Reply>,
+    ) -> Result<FullScope, Reply> {
+        let of_calls = calls.clone().map(|(db, spec, args)| scope_of(self, db, spec, args));
         let of_watches = watches.iter().map(|it| Ok(Some(self.scope_of_key(it.db, &it.key))));
         let mut found = None;
         for scope in of_calls.chain(of_watches).filter_map(Result::transpose) {
@@ -138,7 +164,7 @@ impl Namespaces {
         spec: &Spec,
         args: Args<'_>,
     ) -> Result<(), Denial> {
-        let reply = match self.scope_of_part(db, spec, args) {
+        let reply = match self.scope_of_part_with_derived_keys(db, spec, args) {
             Ok(None) => return Ok(()),
             Ok(Some(other)) if own.with(other) == Some(own) => return Ok(()),
             Ok(Some(other)) => match (own.scope, other.scope) {
@@ -179,6 +205,18 @@ impl Namespaces {
             spec.name,
             self.example_of(other, &keys)
         )))
+    }
+
+    fn scope_of_part_with_derived_keys(
+        &self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Option<FullScope>, Reply> {
+        match self.scope_with_derived_keys(db, spec, args) {
+            Some(scope) => Ok(Some(scope)),
+            None => self.scope_of_part(db, spec, args),
+        }
     }
 
     /// Returns the scope of a command that is part of a transaction or a script.

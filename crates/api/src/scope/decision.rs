@@ -29,6 +29,14 @@ pub enum Decision {
     /// A transaction that watches keys in other slots. The transaction is accepted only while one
     /// shard owns this whole range, which depends on the current shard map.
     WatchedRange(FullScope),
+    /// The shard that owns `scope` executes the request, and checks each key that SORT derives from
+    /// its patterns. Below [`DERIVED_KEYS_FORMAT`](super::DERIVED_KEYS_FORMAT), the request fails.
+    DerivedKeys {
+        /// The scope of the keys that the request names.
+        scope: FullScope,
+        /// The error in an older cluster format.
+        refusal: Reply,
+    },
     /// Each shard that owns some of the keys executes the command for those keys.
     Divided(Merge),
     /// Each shard executes a transaction with only the cache writes to its own keys.
@@ -60,6 +68,7 @@ impl Decision {
             Self::WatchedRange(_) | Self::Refused(_) => true,
             Self::One(_)
             | Self::Import(_)
+            | Self::DerivedKeys { .. }
             | Self::Divided(_)
             | Self::DividedTransaction
             | Self::Broadcast(..)
@@ -84,7 +93,7 @@ pub fn decide<C: Borrow<PrefixSet>>(
             Ok(Need::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
             Ok(Need::SeveralSlots) => decide_division(namespaces, caches, &call),
             Ok(Need::AllShards) => decide_broadcast(call.spec.routing),
-            Err(refusal) => Decision::Refused(refusal),
+            Err(refusal) => decide_refusal(namespaces, &call, refusal),
         },
         ClientRequest::Transaction(transaction) => {
             decide_transaction(namespaces, caches, &queued(transaction))
@@ -105,6 +114,15 @@ fn decide_division<C: Borrow<PrefixSet>>(
             Decision::Divided(Merge::First)
         }
         _ => Decision::Refused(namespaces.several_scopes(call.db, call.spec, call.args)),
+    }
+}
+
+/// Decides on a command whose arguments alone do not confine it to a scope.
+#[cold]
+fn decide_refusal(namespaces: &Namespaces, call: &Call<'_>, refusal: Reply) -> Decision {
+    match namespaces.scope_with_derived_keys(call.db, call.spec, call.args) {
+        Some(scope) => Decision::DerivedKeys { scope, refusal },
+        None => Decision::Refused(refusal),
     }
 }
 
@@ -138,6 +156,9 @@ pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
     };
     if namespaces.divides_queued(caches().borrow(), queued) {
         return Decision::DividedTransaction;
+    }
+    if let Some(scope) = namespaces.scope_of_all_with_derived_keys(queued) {
+        return Decision::DerivedKeys { scope, refusal };
     }
     namespaces.watched_range(queued).map_or(Decision::Refused(refusal), Decision::WatchedRange)
 }

@@ -3,7 +3,7 @@
 use super::tests::{call, text};
 use super::*;
 use crate::namespace::{NamespaceId, Namespaces};
-use crate::prefix::Prefix;
+use crate::prefix::{Prefix, PrefixSet};
 use crate::shards::{ShardId, ShardMap, Slots, Split};
 
 fn prefix(db: u8, text: &str) -> Prefix {
@@ -80,6 +80,31 @@ fn a_script_is_aborted_when_it_leaves_its_namespace_but_not_when_it_leaves_its_s
     let denial = denial("q:a", "DEL q:b q:mail:\r\n").unwrap();
     assert!(denial.aborts_script);
     assert!(text(denial.reply).contains(r#"key "q:mail:\r\n" of namespace 3"#));
+}
+
+#[test]
+fn the_shard_checks_the_keys_of_a_sort_pattern_that_can_stay_in_a_whole_namespace() {
+    let map = history().pop().unwrap();
+    for (line, is_left_to_shard) in [
+        ("SORT a BY *->field", true),
+        ("SORT q:a GET q:* STORE q:b", true),
+        ("SORT_RO q:mail:a GET *", true),
+        ("SORT a BY q:*", false),
+        ("SORT a BY * STORE q:b", false),
+        ("SORT c:{a} BY *", false),
+    ] {
+        let call = call(0, line);
+        let transaction = Transaction { calls: vec![call.clone()], ..Transaction::default() };
+        for request in
+            [ClientRequest::Command(call.as_call()), ClientRequest::Transaction(&transaction)]
+        {
+            match decide(map.namespaces(), || PrefixSet::EMPTY, request) {
+                Decision::DerivedKeys { .. } => assert!(is_left_to_shard, "{line}"),
+                Decision::Refused(_) => assert!(!is_left_to_shard, "{line}"),
+                other => panic!("{line}: {other:?}"),
+            }
+        }
+    }
 }
 
 #[test]

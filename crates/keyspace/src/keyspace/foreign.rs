@@ -1,6 +1,8 @@
 //! Exposes the steps by which a keyspace gives up keys during a shard split. Keys that belong to
 //! the other Raft group after the split are called [foreign keys](crate::system::foreign).
 
+use std::sync::Arc;
+
 use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
@@ -8,6 +10,12 @@ use super::Keyspace;
 use crate::system::foreign;
 
 impl Keyspace {
+    /// Sets the keys that this shard serves, or `None` in another group. SORT then refuses to read
+    /// keys of other namespaces. The value is not stored, and must be set again after a restart.
+    pub fn set_served_keys(&mut self, keys: Option<KeySet>) {
+        self.store.system.databases.change_unstored().served = keys.map(Arc::new);
+    }
+
     /// Prepares [`Keyspace::keep_only`]: housekeeping counts the keys in each of `parts`, which
     /// must not overlap. Writes then keep these counts right, until [`Keyspace::remove_foreign`] or
     /// a call with other parts. A call without parts ends the counting.

@@ -73,6 +73,8 @@ pub(crate) struct Databases {
     pub(crate) cache_counts: Option<Box<IndexCounts>>,
     /// The search indexes, which also have their own records.
     pub(crate) indexes: Indexes,
+    /// In a shard: the keys that it serves. The replica stores them, and supplies this copy.
+    pub(crate) served: Option<Arc<KeySet>>,
 }
 
 impl Default for Databases {
@@ -87,6 +89,7 @@ impl Default for Databases {
             caches: Arc::default(),
             cache_counts: None,
             indexes: Indexes::default(),
+            served: None,
         };
         for row in &mut databases.rows {
             row.physical = databases.next_physical;

@@ -108,6 +108,11 @@ impl<T> Cached<T> {
         &mut self.value
     }
 
+    /// Changes a field that is not part of the record, so that nothing needs to be written.
+    pub(crate) fn change_unstored(&mut self) -> &mut T {
+        &mut self.value
+    }
+
     /// Returns whether the value has changed since the last call.
     pub(super) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.changes) > 0

@@ -155,6 +155,7 @@ impl Machine {
             held_bytes_max: HELD_BYTES_MAX,
         };
 
+        machine.catalog.share_ownership(&mut machine.keyspace);
         if let Some(bytes) = machine.keyspace.system_get(members::CONFIGURATION)? {
             machine.configuration = Configuration::decode(bytes)
                 .map_err(|error| ApplyError::Record("configuration", error))?;

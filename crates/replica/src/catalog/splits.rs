@@ -85,6 +85,7 @@ impl Catalog {
         self.forget_split(keyspace)?;
         if map.count() == 0 {
             self.shards = None;
+            self.share_ownership(keyspace);
             return keyspace.system_delete(shards::RECORD);
         }
         // Future splits take their numbers from this version, and must exceed every shard's.

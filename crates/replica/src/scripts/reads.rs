@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::{Deferral, EngineError};
 use quorate_env::{Clock, Mono};
@@ -183,7 +184,10 @@ impl Caller<'_> {
         };
         let args = OwnedArgs::new(words);
         match (self.state.read)(self.around.db, spec, args.as_args()) {
-            Ok(Read::Reply(reply)) => Ok(reply),
+            // A SORT that has reached another namespace ends the script, even under `pcall`.
+            Ok(Read::Reply(reply)) if !matches!(&reply, Reply::Error(it) if is_cross_slot(it)) => {
+                Ok(reply)
+            }
             other => {
                 self.why = Some(other);
                 Err(Halt::Killed)

@@ -5,7 +5,9 @@ use std::rc::Rc;
 
 use quorate_api::command::{Routing, format_refusal};
 use quorate_api::prefix::PrefixSet;
-use quorate_api::scope::{Decision, FullScope, Need, Scope, decide, several_slots};
+use quorate_api::scope::{
+    DERIVED_KEYS_FORMAT, Decision, FullScope, Need, Scope, decide, several_slots,
+};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
 use quorate_env::Mono;
@@ -79,6 +81,12 @@ impl Parts {
             (Decision::Refused(refusal), _) => return Err(refusal),
             (Decision::One(scope) | Decision::Import(scope) | Decision::WatchedRange(scope), _) => {
                 check_one_shard(scope, layout)?;
+                return Ok(Self::for_scope(work, layout, scope));
+            }
+            (Decision::DerivedKeys { scope, refusal }, _) => {
+                if routes.root.format() < DERIVED_KEYS_FORMAT {
+                    return Err(refusal);
+                }
                 return Ok(Self::for_scope(work, layout, scope));
             }
             (Decision::DividedTransaction, Work::Transaction(transaction)) => {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_api::limits::KEY_BYTES_MAX;
+use quorate_api::scope::check_derived_key;
 use quorate_api::{Kind, Reply};
 
 use crate::context::reading::Reading;
@@ -73,6 +74,9 @@ impl<'a> Pattern<'a> {
 
 /// The string at `key`, or a field of the hash there; nil for other types.
 fn value_of(on: &Reading<'_>, key: &[u8], field: Option<&[u8]>) -> Outcome {
+    if let Some(served) = &on.databases.served {
+        check_derived_key(served, on.db, key)?;
+    }
     let Some(record) = on.find(key)? else { return Ok(Reply::Nil) };
     match (field, record.kind()) {
         (None, Kind::String) => Ok(record.reply(on.copies)),

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_api::channels::Inquiry;
 use quorate_api::command::{self, Flags};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, CommandId, Message, Reply, Span, Spec};
 use quorate_engine::EngineError;
 use quorate_keyspace::scripts::SHA_DIGITS;
@@ -90,6 +91,10 @@ impl<'t> Calls<'t> {
         self.draws += 1;
         let reply = self.carry_out((start, db), spec, &spans, self.draws)?;
         self.spans = spans;
+        // SORT has reached another namespace, so its script or transaction must have no effect.
+        if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
+            return Err(Halted::Refused(reply));
+        }
         if self.is_full() { Err(Halted::Full) } else { Ok(reply) }
     }
 

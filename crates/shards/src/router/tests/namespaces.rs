@@ -2,7 +2,7 @@
 
 use quorate_api::namespace::Namespaces;
 use quorate_api::prefix::{Prefix, PrefixSet};
-use quorate_api::scope::several_slots;
+use quorate_api::scope::{DERIVED_KEYS_FORMAT, several_slots};
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_api::{Error, Reply, Session, Transaction};
 
@@ -91,4 +91,20 @@ fn a_command_that_is_newer_than_the_cluster_format_reaches_no_shard() {
     let refusal = quorate_api::command::needs_upgrade("json.get");
     assert_eq!(world.answers(&mut client), [refusal.clone(), refusal].map(Ok));
     assert!(executed(&world).is_empty());
+}
+
+#[test]
+fn a_sort_that_can_leave_its_namespace_is_sent_only_if_every_member_checks_its_keys() {
+    let mut world = after_split();
+    world.machine.put(ShardId(2), Location::Local);
+    let mut client = world.open();
+    send(&mut client, &["SORT notes BY *->stars"]);
+    world.end_plan();
+    assert!(matches!(world.answers(&mut client)[..], [Ok(Reply::Error(_))]));
+    assert!(executed(&world).is_empty());
+
+    world.cluster.format.set(Some(DERIVED_KEYS_FORMAT));
+    send(&mut client, &["SORT notes BY *->stars"]);
+    world.answers(&mut client);
+    assert_eq!(executed(&world), ["1: SORT notes BY *->stars"]);
 }
