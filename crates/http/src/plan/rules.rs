@@ -3,7 +3,7 @@
 use quorate_api::command::{Family, Flags, Routing};
 use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::prefix::{Prefix, PrefixSet};
-use quorate_api::scope::{FullScope, ClientRequest, decide, named_keys, searched_prefixes};
+use quorate_api::scope::{ClientRequest, FullScope, decide, named_keys, searched_prefixes};
 use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{Observed, ScriptRun};
 use quorate_api::{Call, OwnedCall};
@@ -64,6 +64,18 @@ impl Rules {
     pub(super) fn breaks(&self, table: &Namespaces, request: Observed<'_>) -> bool {
         self.refuses(table, request)
             || (displaces_script(table, request) && !displaces_script(&self.current, request))
+            || calls(request).any(|call| self.may_move_derived_keys(table, &call))
+    }
+
+    /// Returns true if `table` moves keys that a pattern of SORT can name. A watch does not see
+    /// which of those keys the command reads.
+    fn may_move_derived_keys(&self, table: &Namespaces, call: &Call<'_>) -> bool {
+        let is_divided_further = |(db, start)| {
+            let namespaces = table.under(db, start);
+            namespaces.len() > 1 && namespaces != self.current.under(db, start)
+        };
+        call.spec.routing == Routing::KeysAndPatterns
+            && searched_prefixes(call.db, call.spec, call.args).into_iter().any(is_divided_further)
     }
 
     fn refuses(&self, table: &Namespaces, request: Observed<'_>) -> bool {

@@ -173,3 +173,9 @@ fn pipelined_writes_across_the_new_boundary_are_reported() {
     assert!(check(ALL, &["SET a:1 1", "GET b", "SET a:2 1"]).reordered.is_none());
     assert!(check(ALL, &["SET a:1 1", "SET b 1"]).reordered.is_some());
 }
+
+#[test]
+fn a_sort_is_reported_if_its_pattern_can_name_keys_that_move() {
+    assert_eq!(check(ALL, &["SORT notes BY *->stars"]).broken.len(), 1);
+    assert!(check(ALL, &["SORT notes BY note:*->stars"]).broken.is_empty());
+}
