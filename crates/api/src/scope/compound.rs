@@ -231,7 +231,7 @@ impl Namespaces {
             Need::One(scope) => Ok(Some(scope)),
             Need::SeveralSlots => Err(self.several_scopes(db, spec, args)),
             // The router caches the script's body, and sends the body to other shards on demand.
-            Need::AllShards if spec.id == Id::ScriptLoad && !self.is_slots_only() => Ok(None),
+            Need::AllShards if spec.id == Id::ScriptLoad => Ok(None),
             Need::AllShards => Err(cross_slot(&format!(
                 "{} works on all shards, so it can't be part of a transaction or a script",
                 spec.name.replace('.', " ")

@@ -72,7 +72,8 @@ fn the_routing_of_a_command_determines_the_decision() {
 fn a_watch_in_another_slot_depends_on_the_map_and_so_counts_as_refused() {
     let watches = vec![Watch { db: 0, key: "b".into(), revision: 0, seen: 0 }];
     let transaction = Transaction { watches, calls: vec![call(0, "SET a 1")], idempotency: None };
-    let decision = decide(&SLOTS_ONLY, || PrefixSet::EMPTY, ClientRequest::Transaction(&transaction));
+    let decision =
+        decide(&SLOTS_ONLY, || PrefixSet::EMPTY, ClientRequest::Transaction(&transaction));
     assert_eq!(decision, Decision::WatchedRange(Scope::Slots { first: 3300, last: 15_495 }.into()));
     assert!(decision.may_be_refused());
 }
@@ -148,6 +149,8 @@ fn a_transaction_has_one_scope_with_its_watched_keys() {
     assert_eq!(scope(&["{a}1"], &[(0, "EVAL s 0"), (0, "GET a")]), Ok(Scope::slot(15_495)));
     assert_eq!(scope(&[], &[(1, "GET a"), (2, "FLUSHDB")]), Ok(Scope::Databases));
     assert_eq!(scope(&[], &[(0, "EVAL s 0")]), Ok(Scope::Root));
+    assert_eq!(scope(&[], &[(1, "SCRIPT.LOAD s"), (1, "GET a")]), Ok(Scope::Databases));
+    assert_eq!(scope(&[], &[(0, "SCRIPT.LOAD s"), (0, "GET a")]), Ok(Scope::slot(15_495)));
     assert_eq!(scope(&["b"], &[(0, "GET a")]), Err(text(several_slots())));
     assert_eq!(scope(&[], &[(0, "MGET a b")]), Err(text(several_slots())));
     assert_eq!(scope(&[], &[(0, "GET a"), (1, "GET a")]), Err(text(two_databases())));
