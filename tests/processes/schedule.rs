@@ -40,7 +40,7 @@ pub(crate) fn shown(
 
 /// Waits for a good backup with all that was written before this call.
 #[track_caller]
-fn next_backup(cluster: &Cluster, node: usize) -> Value {
+pub(crate) fn next_backup(cluster: &Cluster, node: usize) -> Value {
     cluster.ask::<i64>(node, &["DBSIZE"]);
     let applied = cluster.status(node).unwrap().number("/applied");
     let is_new =

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use quorate_offline::backup::{self, BackupError, Census, KeyCounts, START_BYTES};
 
-use crate::Name;
 use crate::encryption::stored_bytes_max;
 
 /// A file in a destination.
@@ -128,9 +127,8 @@ pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCount
     backup::key_counts(&mut *destination.open(&file.start(stored_bytes_max(START_BYTES)))?)
 }
 
-/// Like [`key_counts`], but also identifies the databases. This reads further in a sharded backup.
+/// Counts the keys of each database and namespace in a backup. It stops reading once it has found
+/// the counts, which are normally within the first megabytes.
 pub(crate) fn census(destination: &dyn Destination, file: &File) -> Result<Census, BackupError> {
-    let is_sharded = Name::parse(&file.name).is_some_and(|name| name.shards > 0);
-    let bytes = if is_sharded { file.bytes } else { stored_bytes_max(START_BYTES) };
-    backup::census(&mut *destination.open(&file.start(bytes))?)
+    backup::census(&mut *destination.open(file)?)
 }

@@ -1,5 +1,6 @@
 //! Applies the retention policy, which determines the backups to delete from a backup location.
 
+mod comparison;
 mod losses;
 mod periods;
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 use quorate_offline::backup::BackupError;
 
 use self::periods::Counter;
-use crate::destination::{Destination, File, census, key_counts};
+use crate::destination::{Destination, File, census};
 use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
 
@@ -65,7 +66,8 @@ impl Retention {
         let mut backups = backups_among(&files);
         backups.retain(|(name, _)| name.at_ms <= now_ms);
         self.pass_over_refused(destination, &mut backups, now_ms)?;
-        let count = |file: &File| unless_damaged(key_counts(destination, file));
+        let census = |file: &File| unless_damaged(census(destination, file));
+        let count = |file: &File| Ok(census(file)?.map(|census| census.counts_without_caches()));
         let all = backups.clone();
         // Asking may read a whole file, so it is done only while something could be removed.
         let (mut surplus, counted) = loop {
@@ -75,7 +77,6 @@ impl Retention {
                 break (surplus, counted);
             }
         };
-        let census = |file: &File| unless_damaged(census(destination, file));
         let judged = losses::protect(self.before_loss, (&all, now_ms), &mut surplus, &census);
         let mut outcome = counted.and(judged).and(destination.abort_uploads(&prefix, &is_left));
         let mut failures = 0;

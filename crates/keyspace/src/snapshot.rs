@@ -19,7 +19,7 @@ mod stream;
 
 use quorate_engine::EngineError;
 
-pub use counts::{Census, KeyCounts};
+pub use counts::{Census, CensusReader, DatabaseCensus, KeyCounts};
 pub use export::{Export, Exported, export};
 pub use restore::{Restore, work_off};
 pub use sieve::{Sieve, Sifted, TakeSifted};

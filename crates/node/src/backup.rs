@@ -14,6 +14,6 @@ mod stream;
 pub use entries::{EntryReader, EntryWriter};
 pub(crate) use export::export;
 pub use file::{BackupError, Header, START_BYTES, Unpacker};
-pub use parts::{Contents, Frozen, Holding, Part};
+pub use parts::{CENSUS_FORMAT, Contents, Frozen, Holding, Part, put_census, read_census};
 pub use stream::{Reader, write_backup};
 pub(crate) use stream::{back_up, barrier, on_lane, passed};

@@ -20,7 +20,7 @@ use quorate_consensus::{Configuration, Index, NodeId, SnapshotMark, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
 use quorate_keyspace::Keyspace;
-pub use quorate_keyspace::snapshot::{Census, KeyCounts};
+pub use quorate_keyspace::snapshot::{DatabaseCensus, KeyCounts};
 use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
 pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES, Unpacker};
 use quorate_node::directory::{ApplyError, Machine, Member, clear_away, clear_engine};
@@ -29,7 +29,7 @@ pub use quorate_node::shards::cluster_of_shard;
 use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
-pub use crate::census::{census, key_counts};
+pub use crate::census::{Census, ShardCensus, census, key_counts};
 use crate::new_state::{NewState, PIECE_BYTES};
 use crate::{fresh_log, owners};
 

@@ -1,16 +1,50 @@
 //! Counts the keys in a backup without reading the whole file.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 
-use quorate_api::namespace::NamespaceId;
-use quorate_keyspace::snapshot::{Census, KeyCounts};
+use quorate_api::namespace::{NamespaceId, Namespaces};
+use quorate_keyspace::snapshot::{CensusReader, DatabaseCensus, KeyCounts};
 use quorate_node::backup::{BackupError, Contents, Unpacker};
 
 /// The record of the databases ends within this many bytes of a group's snapshot stream.
-const COUNTED_BYTES_MIN: usize = 4096;
-/// How much of the root group's compressed data [`census`] reads to reach the first shard.
-const ROOT_BYTES_MAX: u64 = 64 << 20;
+const COUNTED_BYTES_MIN: u64 = 4096;
+/// How much of the file [`census`] reads to find the counts that are not in the header.
+const READ_BYTES_MAX: u64 = 64 << 20;
+
+/// The key counts of a backup, in enough detail to reveal a loss in any database or namespace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Census {
+    /// The number of versioned keys, if it is known.
+    pub versioned_keys: Option<u64>,
+    /// The namespaces at the time of the backup.
+    pub namespaces: Namespaces,
+    /// Each shard, starting with shard 1. An unsharded cluster counts as one shard, because its
+    /// first split moves all keys to shard 1.
+    pub shards: Vec<ShardCensus>,
+}
+
+/// The key counts of one shard in a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardCensus {
+    /// The namespace that the shard belongs to.
+    pub namespace: NamespaceId,
+    /// The number of keys in all databases, including cache keys.
+    pub keys: u64,
+    /// Each logical database, starting with database 0. Empty if the databases are unknown.
+    pub databases: Vec<DatabaseCensus>,
+}
+
+impl Census {
+    /// Returns the total numbers of keys, without the keys that are known to be in listed caches.
+    pub fn counts_without_caches(&self) -> KeyCounts {
+        let mut keys = 0_u64;
+        for shard in &self.shards {
+            let counted = shard.databases.iter().map(|it| it.keys).reduce(u64::saturating_add);
+            keys = keys.saturating_add(counted.unwrap_or(shard.keys));
+        }
+        KeyCounts { keys, versioned_keys: self.versioned_keys }
+    }
+}
 
 /// Returns the numbers of keys in a backup. Reads at most [`crate::backup::START_BYTES`].
 ///
@@ -18,60 +52,71 @@ const ROOT_BYTES_MAX: u64 = 64 << 20;
 /// [`BackupError`].
 pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
     let mut unpacker = Unpacker::new(input)?;
-    match totals_of_shards(unpacker.contents()) {
-        Some(counts) => Ok(counts),
-        None => Ok(census_of_group(&mut unpacker)?.counts),
+    let Contents { shards, versioned_keys, .. } = unpacker.contents();
+    match shards.iter().map(|part| part.keys).reduce(u64::saturating_add) {
+        Some(keys) => Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) }),
+        None => Ok(read_part(&mut unpacker, 0)?.census().counts),
     }
 }
 
-/// Like [`key_counts`], but also identifies the databases.
+/// Counts the keys of each database and namespace in a backup.
 ///
-/// In a sharded backup, shard 1 represents the default namespace: it stores databases 1 to 15, and
-/// takes part in every flush of database 0. Shard 1 follows the root group in the file, so the
-/// databases remain unknown if the root group is larger than 64 MiB. Every other namespace counts
-/// as one additional database, whose flushes are unknown.
+/// A scheduled backup of a sharded cluster has these counts in its header. In a backup from before
+/// cluster format 6, the counts are at the start of each shard's part, so the databases remain
+/// unknown for the shards that start after the first 64 MiB.
 ///
 /// # Errors
 /// [`BackupError`].
 pub fn census(input: &mut dyn Read) -> Result<Census, BackupError> {
     let mut unpacker = Unpacker::new(input)?;
-    let Some(counts) = totals_of_shards(unpacker.contents()) else {
-        return census_of_group(&mut unpacker);
-    };
-    while unpacker.block()?.is_some() {
-        if unpacker.file_bytes() > ROOT_BYTES_MAX {
-            return Ok(Census { counts, databases: Vec::new() });
+    let Contents { shards: parts, versioned_keys, map, census, .. } = unpacker.contents().clone();
+    if parts.is_empty() {
+        let group = read_part(&mut unpacker, READ_BYTES_MAX)?.census();
+        let KeyCounts { keys, versioned_keys } = group.counts;
+        let shard =
+            ShardCensus { namespace: NamespaceId::DEFAULT, keys, databases: group.databases };
+        return Ok(Census { versioned_keys, namespaces: Namespaces::whole(), shards: vec![shard] });
+    }
+    let census = if census.is_empty() { read_shards(&mut unpacker)? } else { census };
+    let mut census = census.into_iter();
+    let mut shards = Vec::new();
+    for (part, owner) in parts.iter().zip(map.owners()) {
+        let databases = census.next().unwrap_or_default();
+        shards.push(ShardCensus { namespace: owner.namespace, keys: part.keys, databases });
+    }
+    let namespaces = Namespaces::clone(map.namespaces());
+    Ok(Census { versioned_keys: Some(versioned_keys), namespaces, shards })
+}
+
+/// Reads the databases of the shards whose parts start within [`READ_BYTES_MAX`].
+fn read_shards(unpacker: &mut Unpacker<'_>) -> Result<Vec<Vec<DatabaseCensus>>, BackupError> {
+    let mut shards = Vec::new();
+    while shards.len() < unpacker.contents().shards.len() {
+        while unpacker.block()?.is_some() {
+            if unpacker.file_bytes() > READ_BYTES_MAX {
+                return Ok(shards);
+            }
         }
+        unpacker.next_shard()?;
+        shards.push(read_part(unpacker, READ_BYTES_MAX)?.census().databases);
     }
-    unpacker.next_shard()?;
-    let mut databases = census_of_group(&mut unpacker)?.databases;
-    let Contents { shards, map, .. } = unpacker.contents();
-    let mut namespaces = BTreeMap::<u32, u64>::new();
-    for (part, owner) in shards.iter().zip(map.owners()).skip(1) {
-        let keys = match databases.first_mut() {
-            Some((_, keys)) if owner.namespace == NamespaceId::DEFAULT => keys,
-            // Physical IDs count up from 0, so the highest IDs are unused.
-            _ => namespaces.entry(u32::MAX - u32::from(owner.namespace.number())).or_default(),
-        };
-        *keys = keys.saturating_add(part.keys);
-    }
-    databases.extend(namespaces);
-    Ok(Census { counts, databases })
+    Ok(shards)
 }
 
-/// Sums the key counts in the header of a sharded backup. Returns `None` for an unsharded backup.
-fn totals_of_shards(Contents { shards, versioned_keys, .. }: &Contents) -> Option<KeyCounts> {
-    let keys = shards.iter().map(|part| part.keys).reduce(u64::saturating_add)?;
-    Some(KeyCounts { keys, versioned_keys: Some(*versioned_keys) })
-}
-
-fn census_of_group(unpacker: &mut Unpacker<'_>) -> Result<Census, BackupError> {
-    let mut start = Vec::new();
+/// Reads the current part at least up to the record of the databases, and then until the census is
+/// complete or `file_bytes_max` bytes of the file have been read.
+fn read_part(
+    unpacker: &mut Unpacker<'_>,
+    file_bytes_max: u64,
+) -> Result<CensusReader, BackupError> {
+    let mut reader = CensusReader::default();
     // The first block has only the head of the stream. The second is full, or the last one.
-    while start.len() < COUNTED_BYTES_MIN
+    let counted_at = unpacker.raw_bytes() + COUNTED_BYTES_MIN;
+    while !reader.is_complete()
+        && (unpacker.raw_bytes() < counted_at || unpacker.file_bytes() < file_bytes_max)
         && let Some(raw) = unpacker.block()?
     {
-        start.extend(raw);
+        reader.feed(&raw).map_err(|error| BackupError::Damage(error.to_string()))?;
     }
-    Census::of(&start).map_err(|error| BackupError::Damage(error.to_string()))
+    Ok(reader)
 }

@@ -437,8 +437,9 @@ const BACKUPS: Family = Family {
         Flag::value(
             "backup-keep-before-loss",
             "TIME",
-            "How long to keep the last backup that precedes a loss of more than half of the keys. \
-             This protection overrides the other retention limits. 0s disables it.",
+            "How long to keep the last backup that precedes a loss of more than half of the keys \
+             in any database or namespace. This protection overrides the other retention limits. \
+             0s disables it.",
         )
         .default("7d"),
         Flag::value(

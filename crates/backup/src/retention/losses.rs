@@ -3,25 +3,26 @@
 //! Nothing is recorded about a loss. Instead, the backups that show it are kept as well, so every
 //! member finds the loss again, even after the number of keys has recovered.
 //!
-//! In a sharded cluster, a flush that clients have refilled is detected only in the default
-//! namespace, and only if shard 1 had a key in the flushed database and the versioned keys take
-//! less than 64 MiB in the backup. A split that moves most keys to a new namespace counts as a
-//! loss.
+//! Losses are judged for each [`Scope`], so that a large application cannot hide the loss of a
+//! small application's keys.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use quorate_offline::backup::{BackupError, Census, KeyCounts};
+use quorate_offline::backup::{BackupError, Census};
 
+use super::comparison::{Scope, compare};
 use crate::{File, Name};
 
 /// A loss may be spread over this many backups.
 const STEPS_MAX: usize = 4;
-/// This many of the oldest losses are protected, and this many of the largest others. Without a
-/// limit, a queue that fills and drains would keep every backup.
+/// In each scope, this many of the oldest losses are protected, and this many of the largest
+/// others. Without a limit, a queue that fills and drains would keep every backup.
 const LOSSES_MAX: usize = 4;
+/// The same for a single database, because a cluster can have many of them.
+const DATABASE_LOSSES_MAX: usize = 2;
 /// Counting downloads the start of a backup. Backups beyond this many stay until a later round.
 const COUNTED_MAX: usize = 1000;
 
@@ -29,20 +30,20 @@ type Backups<'a> = &'a [(Name, File)];
 /// Counts the keys of a backup; `None` if the backup is damaged or no longer exists.
 type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<Census>>;
 
-/// Which keys of a later backup are compared with the keys of an earlier backup. Each measure has
-/// its own limit of losses, so that a cache that is flushed regularly displaces no other loss.
-#[derive(Clone, Copy)]
-enum Measure {
-    AllKeys,
-    /// Only the keys that can remain from the earlier backup, so that a refill can't hide a flush.
-    RemainingKeys,
-}
-
 struct Loss<'a> {
+    scope: Scope,
     /// From the last backup before the loss to the first backup that shows it.
     backups: Backups<'a>,
-    /// The number of lost keys, or 0 while later backups must decide whether this is a large loss.
+    /// The number of lost keys.
     keys: u64,
+}
+
+/// The result of comparing the first backup of a window with the other backups.
+#[derive(Default)]
+struct Findings<'a> {
+    losses: Vec<Loss<'a>>,
+    /// True if keys are declining, and backups that do not exist yet may show a large loss.
+    is_undecided: bool,
 }
 
 /// Removes from `surplus` the files that a loss within `period` protects. `backups` contains all
@@ -61,12 +62,8 @@ pub(super) fn protect(
         return Ok(());
     };
     let mut search = Search { count, counted: BTreeMap::new() };
-    let mut outcome = Ok(());
-    for measure in [Measure::AllKeys, Measure::RemainingKeys] {
-        let (kept, judged) = protected_files(period, (backups, now_ms), last, measure, &mut search);
-        surplus.retain(|file| !kept.contains(&file.name));
-        outcome = outcome.and(judged);
-    }
+    let (kept, outcome) = protected_files(period, (backups, now_ms), last, &mut search);
+    surplus.retain(|file| !kept.contains(&file.name));
     outcome
 }
 
@@ -76,22 +73,31 @@ fn protected_files<'a>(
     period: Duration,
     (backups, now_ms): (Backups<'a>, u64),
     last: usize,
-    measure: Measure,
     search: &mut Search<'_>,
 ) -> (BTreeSet<&'a String>, io::Result<()>) {
     let is_current = |backups: Backups<'_>| {
         let age = |name: &Name| Duration::from_millis(now_ms.saturating_sub(name.at_ms));
         backups.last().is_some_and(|(name, _)| age(name) < period)
     };
-    let (mut losses, mut kept, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
+    let mut losses = BTreeMap::<Scope, Vec<Loss<'_>>>::new();
+    let mut kept = Vec::new();
+    let mut outcome = Ok(());
     let mut compared = 0;
     for rest in (0..=last).filter_map(|start| backups.get(start..)) {
         let window = rest.get(..=STEPS_MAX).unwrap_or(rest);
         if !is_current(window) {
             continue;
         }
-        match search.loss_at_start(window, measure) {
-            Ok(loss) => losses.extend(loss.filter(|loss| is_current(loss.backups))),
+        match search.losses_at_start(window) {
+            Ok(findings) => {
+                for loss in findings.losses.into_iter().filter(|loss| is_current(loss.backups)) {
+                    losses.entry(loss.scope).or_default().push(loss);
+                }
+                // Only the newest backups can be undecided, so they need no limit.
+                if findings.is_undecided {
+                    kept.extend(window);
+                }
+            }
             // A file in cold storage must not stop the removal of unrelated files.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 kept.extend(window.first());
@@ -104,12 +110,16 @@ fn protected_files<'a>(
             break;
         }
     }
-    // Only the newest backups can be undecided, so they need no limit.
-    kept.extend(losses.extract_if(.., |loss| loss.keys == 0).flat_map(|loss| loss.backups));
-    if let Some(later) = losses.get_mut(LOSSES_MAX..) {
-        later.sort_by_key(|loss| Reverse(loss.keys));
+    for (scope, mut losses) in losses {
+        let limit = match scope {
+            Scope::Cluster | Scope::VersionedKeys => LOSSES_MAX,
+            Scope::Database(..) => DATABASE_LOSSES_MAX,
+        };
+        if let Some(later) = losses.get_mut(limit..) {
+            later.sort_by_key(|loss| Reverse(loss.keys));
+        }
+        kept.extend(losses.iter().take(2 * limit).flat_map(|loss| loss.backups));
     }
-    kept.extend(losses.iter().take(2 * LOSSES_MAX).flat_map(|loss| loss.backups));
     (kept.into_iter().map(|(_, file)| &file.name).collect(), outcome)
 }
 
@@ -135,58 +145,57 @@ impl Search<'_> {
         Ok(counts)
     }
 
-    /// Finds a loss that begins right after the first backup of `window`: the next backup is
-    /// missing more than a tenth of the keys, and it or a later one more than half.
-    fn loss_at_start<'a>(
-        &mut self,
-        window: Backups<'a>,
-        measure: Measure,
-    ) -> io::Result<Option<Loss<'a>>> {
-        let Some((_, first)) = window.first() else { return Ok(None) };
+    /// Finds the losses that begin right after the first backup of `window`: the next backup is
+    /// missing more than a tenth of a scope's keys, and it or a later one more than half.
+    fn losses_at_start<'a>(&mut self, window: Backups<'a>) -> io::Result<Findings<'a>> {
+        let mut findings = Findings::default();
+        let Some((_, first)) = window.first() else { return Ok(findings) };
         let before = self.keys(first)?;
+        // The scopes that have declined in every comparison so far; `None` before the first one.
+        let mut declining = None::<BTreeSet<Scope>>;
         let mut is_declining = false;
         for (position, (_, file)) in window.iter().enumerate().skip(1) {
-            let loss = |keys| window.get(..=position).map(|backups| Loss { backups, keys });
+            let (backups, _) = window.split_at(position + 1);
             let Some((before, after)) = before.as_ref().zip(self.keys(file)?) else {
                 // One of the files is damaged or needs another key, so compare their sizes instead.
                 if file.bytes < first.bytes / 2 {
-                    return Ok(loss(before.map_or(1, |census| census.counts.keys.max(1))));
+                    let keys = before.map_or(0, |census| census.counts_without_caches().keys);
+                    findings.losses.push(Loss { scope: Scope::Cluster, backups, keys });
+                    return Ok(findings);
                 }
                 if file.bytes < first.bytes - first.bytes / 10 {
                     is_declining = true;
                 } else if before.is_none() {
-                    return Ok(None);
+                    return Ok(findings);
                 }
                 continue;
             };
-            let after = match measure {
-                Measure::AllKeys => after.counts,
-                Measure::RemainingKeys => after.remaining_from(before),
-            };
-            if let Some(keys) = lost_keys(before.counts, after, 2) {
-                return Ok(loss(keys));
+            let mut still_declining = BTreeSet::new();
+            for (scope, change) in compare(before, &after) {
+                if declining.as_ref().is_some_and(|scopes| !scopes.contains(&scope)) {
+                    continue;
+                }
+                if let Some(keys) = change.lost_keys(2) {
+                    findings.losses.push(Loss { scope, backups, keys });
+                } else if change.lost_keys(10).is_some() {
+                    still_declining.insert(scope);
+                }
             }
-            is_declining = lost_keys(before.counts, after, 10).is_some();
+            is_declining = !still_declining.is_empty();
+            declining = Some(still_declining);
             if !is_declining {
                 break;
             }
         }
-        // Backups that do not exist yet may show that this decline is a large loss.
-        let is_undecided = is_declining && window.len() <= STEPS_MAX;
-        Ok(is_undecided.then_some(Loss { backups: window, keys: 0 }))
+        findings.is_undecided = is_declining && window.len() <= STEPS_MAX;
+        Ok(findings)
     }
-}
-
-/// The number of lost keys or versioned keys, if more than one in `parts` of them was lost.
-fn lost_keys(before: KeyCounts, after: KeyCounts, parts: u64) -> Option<u64> {
-    let versioned = before.versioned_keys.zip(after.versioned_keys).unwrap_or_default();
-    let lost = |(then, now): (u64, u64)| then.checked_sub(now).filter(|lost| *lost > then / parts);
-    lost((before.keys, after.keys)).max(lost(versioned))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::retention::comparison::tests::shard;
 
     const HOUR_MS: u64 = 3_600_000;
     const WEEK: u64 = 7 * 24;
@@ -210,8 +219,8 @@ mod tests {
     }
 
     fn census(database_id: u64, keys: u64, versioned_keys: u64) -> Census {
-        let counts = KeyCounts { keys, versioned_keys: Some(versioned_keys) };
-        Census { counts, databases: vec![(database_id.try_into().unwrap(), keys)] }
+        let shards = vec![shard(1, &[(database_id.try_into().unwrap(), keys)])];
+        Census { versioned_keys: Some(versioned_keys), shards, ..Census::default() }
     }
 
     fn plain(keys: u64) -> Census {
@@ -238,6 +247,15 @@ mod tests {
             assert_eq!(protected(10 + WEEK, keys), [10, 11]);
             assert!(protected(11 + WEEK, keys).is_empty());
         }
+    }
+
+    #[test]
+    fn the_loss_of_a_small_database_is_protected_beside_a_large_queue_that_fills_and_drains() {
+        let kept = protected(150, |hour| {
+            let databases = [(0, hour % 2 * 9000), (1, if hour > 90 { 4 } else { 10 })];
+            Ok(Census { shards: vec![shard(1, &databases)], ..Census::default() })
+        });
+        assert!(kept.len() == 4 * LOSSES_MAX + 2 && kept.contains(&90), "{kept:?}");
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Reads the number of keys in a snapshot from the system records at the start of the stream.
 
+use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_engine::EngineError;
 
 use super::{RestoreError, StreamReader};
+use crate::keyspace::Keyspace;
 use crate::layout::database::Databases;
 use crate::layout::system_space;
 use crate::layout::versioned_state::State;
@@ -16,58 +18,115 @@ pub struct KeyCounts {
     pub versioned_keys: Option<u64>,
 }
 
-/// The key counts of a state, with the details that reveal a flush between two states.
+/// The size and identity of one logical database, from which two states reveal a loss of keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseCensus {
+    /// The physical ID. A flush assigns a new ID, and SWAPDB moves the ID with the keys.
+    pub physical: u32,
+    /// The number of keys outside the cache list.
+    pub keys: u64,
+}
+
+/// The key counts of one Raft group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
-    /// The total numbers of keys.
+    /// The total numbers of keys, including cache keys.
     pub counts: KeyCounts,
-    /// The physical ID and the number of keys of each logical database, starting with database 0.
-    /// A flush gives a database a new physical ID. Empty if the databases are unknown.
-    pub databases: Vec<(u32, u64)>,
+    /// Each logical database, starting with database 0. Empty if the databases are unknown.
+    pub databases: Vec<DatabaseCensus>,
 }
 
 impl Census {
-    /// Returns how many keys of the `earlier` state can still exist. No key of a flushed database
-    /// remains, and growth in one database does not offset a loss in another.
-    pub fn remaining_from(&self, earlier: &Self) -> KeyCounts {
-        if earlier.databases.is_empty() || self.databases.is_empty() {
-            return self.counts;
-        }
-        let remaining = earlier.databases.iter().filter_map(|(earlier_id, earlier_keys)| {
-            let (_, keys) = self.databases.iter().find(|(id, _)| id == earlier_id)?;
-            Some(*keys.min(earlier_keys))
-        });
-        KeyCounts { keys: remaining.fold(0, u64::saturating_add), ..self.counts }
-    }
-
     /// Reads the `start` of a stream. It must include the second record, that of the databases.
     ///
     /// # Errors
     /// It is malformed.
     pub fn of(start: &[u8]) -> Result<Self, RestoreError> {
-        let (databases, versioned) = (system_space::databases_key(), system_space::versioned_key());
-        let mut counts = KeyCounts::default();
-        let mut rows = Vec::new();
-        let mut stream = StreamReader::default();
-        stream.feed(start, &mut |record| {
-            if record.key == databases.as_slice() {
-                let damaged = || EngineError::Damage("the record of the databases".to_owned());
-                let databases = Databases::decode(record.value).ok_or_else(damaged)?;
-                rows = databases.rows().map(|(_, row)| (row.physical, row.keys)).collect();
-                counts.keys = databases.rows().map(|(_, row)| row.keys).sum();
-                counts.versioned_keys = databases.has_foreign_versioned().then_some(0);
-            } else if record.key == versioned.as_slice() {
-                counts
-                    .versioned_keys
-                    .get_or_insert(State::decode(record.value)?.keys.cast_unsigned());
-            } else if record.key > versioned.as_slice() {
-                counts.versioned_keys.get_or_insert(0);
+        let mut reader = CensusReader::default();
+        reader.feed(start)?;
+        Ok(reader.census())
+    }
+}
+
+/// Computes a [`Census`] from the start of a stream that arrives in pieces.
+#[derive(Debug, Default)]
+pub struct CensusReader {
+    stream: StreamReader,
+    databases: Option<Databases>,
+    /// `None` until the stream has passed the position of the versioned keys' counter.
+    versioned_keys: Option<u64>,
+}
+
+impl CensusReader {
+    /// Reads the next piece of the stream.
+    ///
+    /// # Errors
+    /// The stream is malformed.
+    pub fn feed(&mut self, piece: &[u8]) -> Result<(), RestoreError> {
+        let Self { stream, databases, versioned_keys } = self;
+        let databases_key = system_space::databases_key();
+        let caches_key = system_space::caches_key();
+        let versioned_key = system_space::versioned_key();
+        let damaged = |record: &str| EngineError::Damage(format!("the record of the {record}"));
+        stream.feed(piece, &mut |record| {
+            if record.key == databases_key.as_slice() {
+                let decoded = Databases::decode(record.value);
+                *databases = Some(decoded.ok_or_else(|| damaged("databases"))?);
+            } else if record.key == caches_key.as_slice()
+                && let Some(databases) = databases.as_mut()
+            {
+                let caches = Prefix::decode_all(record.value)
+                    .and_then(|all| PrefixSet::new(all.into_iter().map(|prefix| (prefix, ()))));
+                databases.caches = caches.ok_or_else(|| damaged("cache list"))?.into();
+            } else if record.key == versioned_key.as_slice() {
+                *versioned_keys = Some(State::decode(record.value)?.keys.cast_unsigned());
+            } else if record.key > versioned_key.as_slice() {
+                versioned_keys.get_or_insert(0);
             }
             Ok(())
         })?;
         if stream.finish().is_ok() {
-            counts.versioned_keys.get_or_insert(0);
+            versioned_keys.get_or_insert(0);
         }
-        Ok(Self { counts, databases: rows })
+        Ok(())
     }
+
+    /// Returns true once later pieces cannot change the census.
+    pub fn is_complete(&self) -> bool {
+        self.versioned_keys.is_some()
+    }
+
+    /// Returns the census of the pieces so far. Until the stream has reached the cache list, a
+    /// database that is entirely a cache counts as an ordinary database.
+    pub fn census(&self) -> Census {
+        let Some(databases) = &self.databases else { return Census::default() };
+        let keys = databases.rows().map(|(_, row)| row.keys).fold(0, u64::saturating_add);
+        let versioned_keys =
+            if databases.has_foreign_versioned() { Some(0) } else { self.versioned_keys };
+        Census { counts: KeyCounts { keys, versioned_keys }, databases: census_of(databases) }
+    }
+}
+
+impl Keyspace {
+    /// Returns the [`Census::databases`] that a snapshot of the current state would have.
+    pub fn database_census(&self) -> Vec<DatabaseCensus> {
+        census_of(self.store.system.databases.get())
+    }
+}
+
+fn census_of(databases: &Databases) -> Vec<DatabaseCensus> {
+    let mut census = Vec::new();
+    for (db, row) in databases.rows() {
+        // Unlike eviction, treat a key as a cache key only if it is known to be one: an empty list
+        // names no cache, and an unfinished count covers only the keys that it has passed.
+        let counted = databases.cache_counts.as_ref().and_then(|it| it.tallies(db)?.first());
+        let cached = match counted {
+            Some(tally) => tally.keys,
+            None if databases.caches.contains(db, b"") => row.keys,
+            None => 0,
+        };
+        let keys = row.keys.saturating_sub(cached);
+        census.push(DatabaseCensus { physical: row.physical, keys });
+    }
+    census
 }

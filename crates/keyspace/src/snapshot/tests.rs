@@ -34,18 +34,26 @@ fn refused(stream: &[u8]) -> String {
 }
 
 #[test]
-fn a_census_reveals_a_flush_after_a_refill_and_ignores_a_swap() {
-    let mut play = some_state();
-    let before = Census::of(&play.snapshot()).unwrap();
+fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_database() {
+    let mut play = Play::in_format(5);
+    let census = |play: &mut Play| {
+        let databases = Census::of(&play.snapshot()).unwrap().databases;
+        assert_eq!(databases, play.keyspace.database_census());
+        databases
+    };
+    play.run("SET order v");
+    play.run("COPY order order DB 9");
+    let before = census(&mut play);
+    assert_eq!([before[0].keys, before[9].keys], [1, 1]);
     play.run("SWAPDB 0 9");
-    assert_eq!(Census::of(&play.snapshot()).unwrap().remaining_from(&before).keys, 48);
-    play.run("SWAPDB 0 9");
+    assert_eq!(census(&mut play)[9], before[0]);
     play.run("FLUSHALL");
-    play.run("SET new value");
-    play.run("COPY new copy DB 9");
-    let after = Census::of(&play.snapshot()).unwrap();
-    assert_eq!(after.remaining_from(&before).keys, 0);
-    assert_eq!(after.remaining_from(&Census::default()).keys, 2);
+    play.run("CACHE.ADD 0 cache: 9 \"\"");
+    play.run("MSET cache:1 v cache:2 v order v");
+    play.run("COPY order order DB 9");
+    let after = census(&mut play);
+    assert_eq!([after[0].keys, after[9].keys], [1, 0]);
+    assert!(after.iter().all(|database| database.physical != before[0].physical));
 }
 
 #[test]

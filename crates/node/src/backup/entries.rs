@@ -119,7 +119,9 @@ impl<'a> EntryReader<'a> {
             (unpacker, Kind::EntriesAfter(index)) => {
                 Ok(Self { unpacker, index, block: Bytes::new() })
             }
-            (_, Kind::State | Kind::WithShards | Kind::WithNamespaces) => Err(BackupError::Foreign),
+            (_, Kind::State | Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) => {
+                Err(BackupError::Foreign)
+            }
         }
     }
 

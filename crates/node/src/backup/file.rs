@@ -13,8 +13,9 @@
 //!
 //! Kind 1 is a full backup. Kind 2 is an archive file, which contains the [entries](super::entries)
 //! after the base index, up to the index. Kind 3 starts the backup of a [sharded](super::parts)
-//! cluster, and kind 4 the backup of a cluster with namespaces. A file is written without seeking,
-//! so it can be sent to a pipe or as a multipart upload to an object store.
+//! cluster, kind 4 the backup of a cluster with namespaces, and kind 5 a sharded backup that counts
+//! the keys of each database. A file is written without seeking, so it can be sent to a pipe or as
+//! a multipart upload to an object store.
 //!
 //! A file saved by an etcd client is padded with zeros to a multiple of 512 bytes, followed by the
 //! SHA-256 of all preceding bytes, because etcd clients require this suffix.
@@ -37,6 +38,7 @@ const FULL: u64 = 1;
 const ENTRIES: u64 = 2;
 const WITH_SHARDS: u64 = 3;
 const WITH_NAMESPACES: u64 = 4;
+const WITH_CENSUS: u64 = 5;
 /// The maximum uncompressed size of a block in a backup file.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
 /// An upper bound on the compressed size of a block. A larger length indicates corruption.
@@ -64,6 +66,8 @@ pub(super) enum Kind {
     WithShards,
     /// A sharded backup whose shard map needs cluster format 5.
     WithNamespaces,
+    /// A sharded backup whose header also counts the keys of each database (cluster format 6).
+    WithCensus,
 }
 
 /// The header of a backup.
@@ -135,6 +139,7 @@ impl Header {
             Kind::EntriesAfter(base) => (ENTRIES, base.0),
             Kind::WithShards => (WITH_SHARDS, 0),
             Kind::WithNamespaces => (WITH_NAMESPACES, 0),
+            Kind::WithCensus => (WITH_CENSUS, 0),
         };
         let mut header = Vec::new();
         for number in [
@@ -162,7 +167,7 @@ impl Header {
         let mut reader = Reader::new(bytes.into());
         let malformed = |_| damage("the header is malformed");
         let kind = reader.varint().map_err(malformed)?;
-        if ![FULL, ENTRIES, WITH_SHARDS, WITH_NAMESPACES].contains(&kind) {
+        if ![FULL, ENTRIES, WITH_SHARDS, WITH_NAMESPACES, WITH_CENSUS].contains(&kind) {
             return Err(BackupError::Version(format!("kind {kind}")));
         }
         let mut number = || reader.varint().map_err(malformed);
@@ -178,6 +183,7 @@ impl Header {
             (FULL, Index(0)) => Kind::State,
             (WITH_SHARDS, Index(0)) => Kind::WithShards,
             (WITH_NAMESPACES, Index(0)) => Kind::WithNamespaces,
+            (WITH_CENSUS, Index(0)) => Kind::WithCensus,
             (ENTRIES, base) if base < header.index => Kind::EntriesAfter(base),
             _ => return Err(damage("the header has an invalid base index")),
         };
@@ -185,7 +191,7 @@ impl Header {
             header.taken_ms = number()?;
         }
         let mut contents = Contents { header, ..Contents::default() };
-        if matches!(kind, Kind::WithShards | Kind::WithNamespaces) {
+        if matches!(kind, Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) {
             contents.decode_shards(&mut reader, kind).map_err(malformed)?;
         }
         reader.end().map_err(malformed)?;
@@ -281,7 +287,7 @@ impl<'a> Unpacker<'a> {
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
         match Self::open_any_kind(input)? {
             (unpacker, Kind::State) => Ok(unpacker),
-            (mut unpacker, Kind::WithShards | Kind::WithNamespaces) => {
+            (mut unpacker, Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) => {
                 unpacker.begin_part(ShardId::ROOT).map(|()| unpacker)
             }
             (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),

@@ -14,24 +14,32 @@
 //! A cluster with namespaces writes a header of kind 4, which earlier versions reject. Shards of
 //! different namespaces have the same slots, so this header replaces the runs with the slot ranges
 //! of each shard, followed by [`ShardMap::encode_namespaces`].
+//!
+//! From cluster format 6, a scheduled backup has a header of kind 5, which appends the census of
+//! each shard to a header of kind 4. Retention can then compare two backups database by database,
+//! without downloading the parts.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::backup::archive::Point;
-use quorate_api::limits::SHARDS_MAX;
+use quorate_api::limits::{DATABASES, SHARDS_MAX};
 use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_api::slot::SLOTS;
 use quorate_api::{Consistency, Error};
 use quorate_consensus::codec::{DecodeError, Reader as Decoder, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_keyspace::Keyspace;
+use quorate_keyspace::snapshot::DatabaseCensus;
 use tokio::sync::mpsc;
 
 use super::file::{Header, Kind};
 use super::stream::{QUEUED_CHUNKS_MAX, Reader, barrier, freeze, pump};
 use crate::node::Node;
 use crate::shards::cluster_of_shard;
+
+/// The first cluster format in which every member can read a header with a census.
+pub const CENSUS_FORMAT: u64 = 6;
 
 /// The summary of one shard in the header of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +70,8 @@ pub struct Contents {
     /// The slots of each shard in this backup. The shard map inside the root group's part can
     /// differ, because the groups are not frozen at the same instant.
     pub map: ShardMap,
+    /// The databases of each shard, starting with shard 1. Empty if the header has no census.
+    pub census: Vec<Vec<DatabaseCensus>>,
 }
 
 impl Contents {
@@ -97,7 +107,14 @@ impl Contents {
         for number in numbers {
             put_varint(&mut fields, number);
         }
-        if self.map.namespaces().is_slots_only() {
+        if !self.census.is_empty() {
+            assert_eq!(self.census.len(), self.shards.len(), "a census covers every shard");
+            put_namespaces(&mut fields, &self.map);
+            for databases in &self.census {
+                put_census(&mut fields, databases);
+            }
+            self.header.encode(Kind::WithCensus, &fields)
+        } else if self.map.namespaces().is_slots_only() {
             put_slot_runs(&mut fields, &self.map);
             self.header.encode(Kind::WithShards, &fields)
         } else {
@@ -119,10 +136,37 @@ impl Contents {
         if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
             return Err(DecodeError::Range);
         }
-        let read_map = if kind == Kind::WithNamespaces { read_namespaces } else { read_slot_runs };
+        let read_map = if kind == Kind::WithShards { read_slot_runs } else { read_namespaces };
         self.map = read_map(from, self.shards.len())?;
+        if kind == Kind::WithCensus {
+            for _ in 0..self.shards.len() {
+                self.census.push(read_census(from)?);
+            }
+        }
         Ok(())
     }
+}
+
+/// Appends the physical ID and the key count of each database of one shard.
+pub fn put_census(out: &mut Vec<u8>, databases: &[DatabaseCensus]) {
+    assert_eq!(databases.len(), usize::from(DATABASES), "a census covers every database");
+    for database in databases {
+        put_varint(out, database.physical.into());
+        put_varint(out, database.keys);
+    }
+}
+
+/// Reads what [`put_census`] wrote.
+///
+/// # Errors
+/// The bytes are malformed or end early.
+pub fn read_census(from: &mut Decoder) -> Result<Vec<DatabaseCensus>, DecodeError> {
+    let mut databases = Vec::new();
+    for _ in 0..DATABASES {
+        let physical = u32::try_from(from.varint()?).map_err(|_| DecodeError::Range)?;
+        databases.push(DatabaseCensus { physical, keys: from.varint()? });
+    }
+    Ok(databases)
 }
 
 fn put_slot_runs(out: &mut Vec<u8>, map: &ShardMap) {
@@ -197,6 +241,8 @@ pub struct Frozen {
     pub header: Header,
     /// This group's summary for the backup's table of contents.
     pub part: Part,
+    /// The group's databases, for [`Contents::census`].
+    pub census: Vec<DatabaseCensus>,
     /// The number of versioned (etcd) keys in the group.
     pub versioned_keys: u64,
     /// The hash slots whose Redis keys the frozen state contains.
@@ -239,7 +285,8 @@ impl Node {
         let keyspace = driver.replica.keyspace();
         let part = Part::of(keyspace);
         let versioned_keys = keyspace.versioned().keys;
-        Ok(Frozen { header, part, versioned_keys, holding, pieces })
+        let census = keyspace.database_census();
+        Ok(Frozen { header, part, census, versioned_keys, holding, pieces })
     }
 
     /// Records on the root group's member that `reader` has received all parts of a backup.

@@ -13,8 +13,11 @@ use quorate_api::backup::Export;
 use quorate_api::backup::archive::Point;
 use quorate_api::shards::ShardId;
 use quorate_api::{Backup, Consistency, Error};
+use quorate_keyspace::snapshot::DatabaseCensus;
 use quorate_node::Node;
-use quorate_node::backup::{Contents, Frozen, Holding, Part, Reader};
+use quorate_node::backup::{
+    CENSUS_FORMAT, Contents, Frozen, Holding, Part, Reader, put_census, read_census,
+};
 use quorate_node::shards::links::{DecodeError, Reader as Decoder, put_varint};
 use tokio::sync::{mpsc, oneshot};
 
@@ -72,9 +75,9 @@ impl PartRequest {
             (holding, file.pieces.recv().await.ok_or_else(stopped)??, file.pieces)
         } else {
             let reader = if self.is_remote { Reader::Machine } else { Reader::Schedule };
-            let Frozen { part, holding, pieces, .. } =
+            let Frozen { part, census, holding, pieces, .. } =
                 node.freeze(self.consistency, reader).await?;
-            (holding, encode_part(part), pieces)
+            (holding, encode_part(part, &census), pieces)
         };
         if holding.slots != self.slots || holding.version != self.version {
             return Err(Error::moved());
@@ -88,20 +91,23 @@ impl PartRequest {
     }
 }
 
-fn encode_part(Part { state, keys }: Part) -> Bytes {
+/// Encodes a shard's entry in the table of contents. Releases up to 0.5.0 ignore the census.
+fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
     let mut out = Vec::new();
     for number in [state.index, state.at_ms, keys] {
         put_varint(&mut out, number);
     }
+    put_census(&mut out, census);
     out.into()
 }
 
-fn decode_part(bytes: Bytes) -> Result<Part, DecodeError> {
+/// Reads what [`encode_part`] wrote. The census is empty if the member runs an earlier release.
+fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCensus>), DecodeError> {
     let decoder = &mut Decoder::new(bytes);
-    Ok(Part {
-        state: Point { index: decoder.varint()?, at_ms: decoder.varint()? },
-        keys: decoder.varint()?,
-    })
+    let state = Point { index: decoder.varint()?, at_ms: decoder.varint()? };
+    let part = Part { state, keys: decoder.varint()? };
+    let census = if decoder.left() == 0 { Vec::new() } else { read_census(decoder)? };
+    Ok((part, census))
 }
 
 impl Machine {
@@ -195,12 +201,18 @@ impl Machine {
         let (Frozen { header, versioned_keys, holding, pieces: root, .. }, shards) =
             freezing.await?;
         let (heads, shards): (Vec<_>, Vec<_>) = shards.into_iter().unzip();
-        let parts = heads.into_iter().map(decode_part).collect::<Result<_, _>>();
-        let parts = parts.map_err(|it| {
+        let parts = heads.into_iter().map(decode_part).collect::<Result<(_, Vec<_>), _>>();
+        let (parts, mut census) = parts.map_err(|it| {
             Error::not_applied(format!("a shard's response can't be decoded: {it}"))
         })?;
+        // Only retention needs the census, so a client of an earlier release can still check the
+        // backups that it downloads.
+        let is_for_retention = reader == Reader::Schedule && self.root().format() >= CENSUS_FORMAT;
+        if !is_for_retention || census.iter().any(Vec::is_empty) {
+            census.clear();
+        }
         let map = holding.map.as_ref().clone();
-        let contents = Contents { header, shards: parts, versioned_keys, map }.encode();
+        let contents = Contents { header, shards: parts, versioned_keys, map, census }.encode();
         let node = self.root().clone();
         let (output, pieces) = mpsc::channel(1);
         self.0.env.tasks.spawn(Box::pin(async move {

@@ -8,7 +8,7 @@ use crate::import::backups::{add, backup, import, tell};
 use crate::import::servers::assert_equal;
 use crate::patience::{LONG, until};
 use crate::quorate::{done, json, refused};
-use crate::schedule::{restored, shown};
+use crate::schedule::{names, next_backup, restored, shown};
 use crate::shards::machines::alone;
 
 #[track_caller]
@@ -43,6 +43,35 @@ fn a_restore_has_the_namespaces_of_its_target_and_can_split_again() {
     assert_equal(&[new.addr(0)], undone.addr(0));
     force(&new, "split --prefix f");
     assert_has(&new, 0, "2");
+}
+
+#[test]
+fn retention_keeps_the_backup_before_a_refilled_flush_of_a_namespace_but_not_of_a_cache() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let flags = ["--backup-to", place, "--backup-every", "1s", "--backup-keep", "1"];
+    let cluster = Cluster::with_flags(1, &flags);
+    done(&["cache", "add", "--database", "5", "--addr", cluster.addr(0)]);
+    force(&cluster, "split --database 3");
+    set_all(&cluster, 0, "1");
+    tell(&cluster, "SELECT 3; SET order old; SELECT 5; MSET a v b v c v d v e v f v g v h v");
+    let oldest_after_retention = || {
+        // A backup can begin before this call, and retention follows the backup that it counts.
+        for _ in 0..3 {
+            next_backup(&cluster, 0);
+        }
+        names(dir.path()).into_iter().find(|name| name.ends_with(".qbk")).unwrap()
+    };
+    oldest_after_retention();
+    tell(&cluster, "SELECT 5; FLUSHDB");
+    let without_cache = oldest_after_retention();
+    assert_ne!(oldest_after_retention(), without_cache, "no loss protects a backup");
+
+    tell(&cluster, "SELECT 3; FLUSHDB; MSET new:1 v new:2 v");
+    let oldest = dir.path().join(oldest_after_retention());
+    let content = std::fs::read(&oldest).unwrap();
+    assert_eq!(content[20], 5, "the header has a census");
+    assert_eq!(json(&["backup", "verify", oldest.to_str().unwrap()])["keys"], KEYS.len() + 1);
 }
 
 #[test]

@@ -115,8 +115,8 @@ fn other_versions_and_kinds_are_named() {
     let mut newer = packed(&[]);
     newer[8] = 3;
     assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
-    let unknown = Header::decode(FORMAT, vec![5, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
-    assert!(unknown.to_string().contains("kind 5"));
+    let unknown = Header::decode(FORMAT, vec![6, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
+    assert!(unknown.to_string().contains("kind 6"));
     let (_, entries) = Packer::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
     assert!(matches!(unpacked(&entries), Err(BackupError::Entries)));
     assert!(matches!(unpacked(b"PK\x03\x04 something else"), Err(BackupError::Foreign)));
@@ -136,7 +136,7 @@ fn with_shards() -> [Vec<u8>; 4] {
     let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
     let map = ShardMap::even(2);
     [
-        Contents { header: header(), shards, versioned_keys: 6, map }.encode(),
+        Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() }.encode(),
         part(0),
         part(1),
         part(2),
@@ -191,7 +191,8 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
     let plan = map.plan_namespace(&[Prefix::new(3, "p").unwrap()]).unwrap();
     let map = map.after(&Split { number: 7, ..plan }).unwrap();
     let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
-    let contents = Contents { header: header(), shards, versioned_keys: 6, map };
+    let contents =
+        Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() };
     let start = contents.encode();
     assert_eq!(start[20], 4);
     assert_eq!(start[39..48], [1, 0, 0xff, 0x7f, 1, 0, 0xff, 0x7f, 30]);
@@ -203,4 +204,20 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
     let file = [start, root, first, second].concat();
     assert_eq!(Unpacker::new(file.as_slice()).unwrap().contents(), &contents);
     assert_eq!(parts(&file).unwrap(), b"012");
+}
+
+#[test]
+fn a_header_with_a_census_has_its_documented_bytes() {
+    let database = |physical| quorate_keyspace::snapshot::DatabaseCensus { physical, keys: 7 };
+    let census = vec![Vec::from_iter((0..16).map(database))];
+    let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }];
+    let map = ShardMap::even(1);
+    let contents = Contents { header: header(), shards, versioned_keys: 6, map, census };
+    let start = contents.encode();
+    assert_eq!((start[20], start.len()), (5, 40 + 2 * 16));
+    assert_eq!(start[35..44], [1, 0, 0xff, 0x7f, 0, 0, 7, 1, 7]);
+    for end in 20..start.len() {
+        assert!(Header::decode(FORMAT, start[20..end].to_vec()).is_err(), "cut to {end}");
+    }
+    assert_eq!(Header::decode(FORMAT, start[20..].to_vec()).unwrap().0, contents);
 }
