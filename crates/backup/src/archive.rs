@@ -10,7 +10,7 @@
 //! `upload` stores a node's archive files, and `upkeep` removes expired files. `state` rebuilds the
 //! state at a restore target, `verify` replays the whole archive, and `spans` computes the
 //! restorable time ranges. These modules find files by name, using the paginated reads in
-//! `listing`.
+//! `listing`. A group's `watermark` reveals missing files at the end of its archive.
 //!
 //! Each Raft `group` has its own archive in the same location, and its own section in each backup.
 //! An unsharded cluster has only the root group. If a split created a shard after the backup, the
@@ -34,6 +34,7 @@ mod time;
 mod upkeep;
 mod upload;
 mod verify;
+mod watermark;
 
 pub use quorate_api::backup::archive::{Gap, Point, Run};
 

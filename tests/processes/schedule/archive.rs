@@ -276,6 +276,37 @@ fn a_bad_file_or_target_is_named_and_changes_nothing() {
 }
 
 #[test]
+fn the_loss_of_the_last_file_is_noticed_and_a_restore_states_until_when_it_is_complete() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let mut cluster = Cluster::with_flags(1, &flags(place));
+    archived(&cluster, 0);
+    let early = archived(&cluster, 0)["restorable"]["to_ms"].take();
+    let kept = names(dir.path());
+    cluster.tell(0, &["SET", "payment", "1"]);
+    let is_new = |name: &String| name.ends_with(".qar") && !kept.contains(name);
+    let last = until("the write is uploaded", LONG, || {
+        names(dir.path()).into_iter().find(is_new).ok_or_else(|| "no new file".to_owned())
+    });
+    cluster.kill(&[0]);
+    fs::remove_file(dir.path().join(last)).unwrap();
+
+    assert!(quorate::refused(&["backup", "log", place]).contains("are missing"));
+    assert!(quorate::refused(&["backup", "verify", place, "--replay"]).contains("is missing"));
+    assert!(refused(place, &["--until", "end"]).contains(".watermark out of the backup location"));
+
+    for name in names(dir.path()).iter().filter(|name| name.ends_with(".watermark")) {
+        fs::remove_file(dir.path().join(name)).unwrap();
+    }
+    let data = cluster.dir().join("new").display().to_string();
+    let node = ["--data-dir", &data, "--id", "n1", "--output", "json"];
+    let ended =
+        quorate::run(&[&["backup", "restore", place, "--until", "end"][..], &node].concat());
+    assert!(ended.code == Some(0) && ended.err.contains("complete only until 2"), "{ended:?}");
+    assert_eq!(serde_json::from_str::<Value>(&ended.out).unwrap()["complete_to_ms"], early);
+}
+
+#[test]
 fn a_replay_goes_through_an_upgrade_new_members_a_huge_entry_and_a_staged_result() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().to_str().unwrap();

@@ -1,17 +1,17 @@
-//! Reads and writes the watermark (`.ends`) file, which records how far each Raft group's archive
-//! is complete. Only this file distinguishes an idle group from a group whose last archive files
-//! are missing. An unsharded cluster has the file only after its archiving members have stalled.
+//! Reads and writes the `.ends` file of a sharded cluster, which records until when each Raft group
+//! was idle after the end of its archive. All groups are restored to a common time, and only this
+//! file shows that an idle group has no writes up to that time.
 //!
 //! ```text
 //! "QUORENDS" | { index u64 | time u64 } ... (root group first)
 //!            | MD5 of the file name and all preceding bytes
 //! ```
 //!
-//! Several nodes can replace the file, and each node preserves any later watermarks that it finds
-//! there. A watermark never becomes false, so the order of these writes does not matter.
+//! Several nodes can replace the file, and each node preserves any later times that it finds there.
+//! A pair never becomes false, so the order of these writes does not matter.
 //!
-//! An archive file is stored before a watermark covers it. If the cluster crashes in between and
-//! that file is later lost, the loss goes undetected.
+//! Releases up to 0.5.0 wrote no [watermark](super::watermark) files, so an index in this file also
+//! counts as a watermark.
 
 use std::io::{self, Read as _};
 
@@ -78,23 +78,6 @@ pub(super) fn store(
     destination.rename(&File { bytes: write(&partial)?, name: partial }, &name)
 }
 
-/// Removes the watermark file of an unsharded cluster if the backup at `backup_index` contains the
-/// entries that the file demands. Nothing else rewrites that file after a stall, so it would become
-/// unreadable when its encryption key is retired.
-pub(super) fn remove_if_covered(
-    destination: &dyn Destination,
-    cluster: &str,
-    backup_index: u64,
-) -> io::Result<()> {
-    match read(destination, cluster).as_deref() {
-        Ok([Point { index, at_ms: 0 }]) if *index <= backup_index => {
-            destination.remove(&name(cluster))
-        }
-        Ok(_) => Ok(()),
-        Err(error) => Err(io::Error::other(error.to_string())),
-    }
-}
-
 /// The ends of the groups of `cluster`; none if there is no such file.
 pub(super) fn read(
     destination: &dyn Destination,
@@ -109,9 +92,9 @@ pub(super) fn read(
             destination.open(&file).and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| ArchiveError::of(destination, &file, error))?;
         let why = "the file is damaged or belongs to another cluster. Without this file, a time \
-                   can be restored only if every Raft group has a later archived entry, and \
-                   missing files at the end of the archive go undetected. To verify the archive \
-                   or restore its latest state anyway, move the file out of the backup location";
+                   can be restored only if every Raft group has a later archived entry, and a \
+                   shard that was not archived goes undetected. To verify the archive or restore \
+                   its latest state anyway, move the file out of the backup location";
         decode(&name, &bytes).ok_or_else(|| ArchiveError::of(destination, &file, why))
     };
     (1..TRIES).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))

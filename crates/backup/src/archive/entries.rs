@@ -69,7 +69,7 @@ impl<'a> Entries<'a> {
     pub fn missing_at_end(&self) -> Option<Gap> {
         let oldest_backup = self.group.backups.first().map_or(0, |(name, _)| name.index);
         let reached = self.end.map_or(oldest_backup, |end| end.index);
-        let last = self.group.end.index;
+        let last = self.group.watermark;
         (reached < last).then(|| Gap { first: reached + 1, last })
     }
 

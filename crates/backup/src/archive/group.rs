@@ -12,7 +12,7 @@ use quorate_offline::backup::{BackupError, ClusterId, Contents, cluster_of_shard
 use super::listing::{backups_of, reach, runs_after};
 use super::reading::contents_of;
 use super::spans::end_of;
-use super::{ArchiveError, ends};
+use super::{ArchiveError, ends, watermark};
 use crate::{Destination, File, Name};
 
 /// The root group or a shard. An unsharded cluster consists of only the root group.
@@ -27,8 +27,9 @@ pub struct Group {
     pub(super) backups: Vec<(Name, File)>,
     /// With shards: its state in each backup that can be read, by the file's name.
     pub(super) states: BTreeMap<String, Point>,
-    /// The group's watermark: an entry that its archive must reach and, with shards, a time up to
-    /// which no write has followed that entry.
+    /// The entry that the group's archive must reach, or 0 if that is unknown.
+    pub(super) watermark: u64,
+    /// With shards: an entry, and a time up to which no write has followed that entry.
     pub(super) end: Point,
 }
 
@@ -102,7 +103,8 @@ pub(super) fn count_shards(
     let mut count = known;
     while usize::from(count) < SHARDS_MAX {
         let next = cluster_of(root, ShardId(count + 1));
-        if runs_after(destination, &next, 0).next().transpose()?.is_none() {
+        let has_files = runs_after(destination, &next, 0).next().transpose()?.is_some();
+        if !has_files && watermark::read(destination, &next)? == 0 {
             break;
         }
         count += 1;
@@ -152,8 +154,8 @@ pub(super) fn if_intact(
 /// Returns all groups that `cluster` has had, starting with the root group. For a sharded cluster,
 /// this reads the header of each backup.
 ///
-/// An unreadable watermark file is ignored with a warning. That can only shorten the time range
-/// that counts as restorable, but it hides missing files at the end of an archive.
+/// An unreadable `.ends` file is ignored with a warning. That can only shorten the time range that
+/// counts as restorable, but it hides a shard that was not archived.
 ///
 /// # Errors
 /// [`ArchiveError`].
@@ -168,8 +170,8 @@ pub fn groups(destination: &dyn Destination, cluster: &str) -> Result<Vec<Group>
     groups_with_ends(destination, cluster, &ends)
 }
 
-/// Like [`groups`], but fails if the watermark file is unreadable. For callers that must detect
-/// missing files at the end of an archive.
+/// Like [`groups`], but fails if the `.ends` file is unreadable. For callers that must detect
+/// missing entries at the end of an archive.
 pub(super) fn groups_strict(
     destination: &dyn Destination,
     cluster: &str,
@@ -186,15 +188,22 @@ fn groups_with_ends(
     let with_ends = u16::try_from(ends.len().saturating_sub(1).min(SHARDS_MAX)).unwrap_or(0);
     let known = backups.iter().map(|(name, _)| name.shards).fold(with_ends, u16::max);
     let shards = count_shards(destination, cluster, known)?;
-    if shards == 0 {
-        // The file names contain the root's indexes, so no backup has to be read.
-        let end = Point { index: ends.first().map_or(0, |end| end.index), at_ms: 0 };
-        return Ok(vec![Group { cluster: cluster.to_owned(), backups, end, ..Group::default() }]);
+    let mut groups = Vec::new();
+    for shard in (0..=shards).map(ShardId) {
+        let mut group = if shards == 0 {
+            Group { cluster: cluster.to_owned(), ..Group::default() }
+        } else {
+            Group::of_shard(cluster, shard)
+        };
+        group.end = ends.get(usize::from(shard.0)).copied().unwrap_or_default();
+        group.watermark = watermark::read(destination, &group.cluster)?.max(group.end.index);
+        groups.push(group);
     }
-    let mut groups = Vec::from_iter((0..=shards).map(ShardId).map(|shard| Group {
-        end: ends.get(usize::from(shard.0)).copied().unwrap_or_default(),
-        ..Group::of_shard(cluster, shard)
-    }));
+    if let [root] = groups.as_mut_slice() {
+        // The file names contain the root's indexes, so no backup has to be read.
+        root.backups = backups;
+        return Ok(groups);
+    }
     for backup @ (name, file) in &backups {
         let contents = if_readable(destination, backup)?;
         let mut states = contents.iter().flat_map(Contents::groups).map(|(_, state)| state);

@@ -22,9 +22,14 @@ pub(super) fn after(cluster: &str, index: u64) -> String {
     format!("{}{:020}", prefix_of(cluster), index.saturating_add(1))
 }
 
+/// How the names of the files whose last entry is `index` begin.
+pub(super) fn ending_at(cluster: &str, index: u64) -> String {
+    format!("{}{index:020}-", prefix_of(cluster))
+}
+
 pub(super) fn of(Run { cluster, first, end }: &Run) -> String {
     let time = time(end.at_ms).replace('Z', &format!(".{:03}Z", end.at_ms % 1000));
-    format!("{}{:020}-{first}-{time}{SUFFIX}", prefix_of(cluster), end.index)
+    format!("{}{first}-{time}{SUFFIX}", ending_at(cluster, end.index))
 }
 
 pub(super) fn partial(run: &Run, token: u64) -> String {

@@ -21,7 +21,7 @@ use super::listing::{Way, way_from};
 use super::reading::{Backups, point_of_backup, replay_file};
 use super::spans::{common_spans, named_point};
 use super::target::Aim;
-use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans};
+use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans, watermark};
 use crate::{Destination, File, Name};
 
 /// The rebuilt state of one group. Its digest matches the digest that the cluster recorded.
@@ -37,6 +37,8 @@ pub struct Built {
     pub entries: u64,
     /// The latest state of its cluster in the place.
     pub end: Point,
+    /// The time up to which the replayed files are known to contain every write of the group.
+    pub complete_until_ms: u64,
     /// The slots that it serves.
     pub slots: Slots,
     /// The record of a shard's keys, or `None` for the root group.
@@ -55,6 +57,13 @@ pub struct BuiltCluster {
 }
 
 impl BuiltCluster {
+    /// Returns the time up to which the replayed files are known to contain every write of every
+    /// group. The backup location cannot show whether the cluster accepted later writes.
+    pub fn complete_until_ms(&self) -> u64 {
+        let shards = self.shards.iter().map(|shard| shard.complete_until_ms);
+        shards.fold(self.root.complete_until_ms, u64::min)
+    }
+
     /// Returns `None` unless each key has exactly one owner.
     fn new(root: Built, shards: Vec<Built>) -> Option<Self> {
         let owners = shards.iter().map(|it| it.owner.clone()).collect::<Option<_>>()?;
@@ -212,7 +221,8 @@ fn build(
     let (header, digest, slots, owner) =
         taken.expect("the end of the way is the last state that is taken");
     let (backup, entries) = (start.backup.name, header.index.0 - from.index);
-    Ok(Built { header, digest, backup, entries, end, slots, owner })
+    let complete_until_ms = group.whole_until_ms(way.end);
+    Ok(Built { header, digest, backup, entries, end, complete_until_ms, slots, owner })
 }
 
 /// Finds the files for a target by their names, before anything long is read.
@@ -279,22 +289,25 @@ impl<'a> Search<'a> {
         let is_whole = match target {
             Target::Before(_) | Target::BeforeIn(..) => target.is_reached_at(way.end),
             Target::Until(at_ms) => group.whole_until_ms(way.end) >= at_ms,
-            Target::End => way.resumes_at.is_none() && way.end.index >= group.end.index,
+            Target::End => way.resumes_at.is_none() && way.end.index >= group.watermark,
         };
         if is_whole || (way.resumes_at.is_some() && planted::is(Planted::MissingFileIgnored)) {
             return Ok((start, way));
         }
         let last = &way.files.last().map_or(&start.backup, |(_, file)| file).name;
-        let lost_end = (way.end.index < group.end.index).then(|| group.end.index.saturating_add(1));
+        let lost_end = (way.end.index < group.watermark).then(|| group.watermark.saturating_add(1));
+        let mut demanding_files = watermark::pattern(&group.cluster);
+        if group.is_sharded || group.end.index > 0 {
+            demanding_files = format!("{demanding_files} and {}", ends::name(root));
+        }
         Err(self.unreachable(&match way.resumes_at.or(lost_end) {
             Some(next) if way.resumes_at.is_none() => format!(
                 "{destination} is missing the archive file after {last}, with the entries {} to \
                  {}: they were never archived, or the file was removed. If the cluster is still \
                  running, run `quorate doctor`. To restore the latest archived state without \
-                 these entries, move {} out of the backup location",
+                 these entries, move {demanding_files} out of the backup location",
                 way.end.index + 1,
-                next - 1,
-                ends::name(root)
+                next - 1
             ),
             Some(next) => format!(
                 "{destination} is missing the archive file after {last}, with the entries {} to {}",

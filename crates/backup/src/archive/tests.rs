@@ -157,7 +157,7 @@ fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
 }
 
 #[test]
-fn a_damaged_watermark_file_blocks_only_verification_and_a_restore_to_the_end() {
+fn a_damaged_ends_file_blocks_only_verification_and_a_restore_to_the_end() {
     let (dir, place, files) = real();
     let Run { cluster, end, .. } = &files[1].0;
     let cluster = cluster.as_str();
@@ -173,28 +173,71 @@ fn a_damaged_watermark_file_blocks_only_verification_and_a_restore_to_the_end() 
 }
 
 #[test]
-fn the_watermark_of_a_stall_is_removed_once_a_backup_contains_its_entry() {
-    let (_dir, place) = place(&[10, 30], &[(2, 10), (11, 20)]);
-    for (index, remaining) in [(30, 0), (31, 31)] {
-        ends::store(&place, ("aa", "n1"), &[Point { index, at_ms: 0 }]).unwrap();
+fn the_highest_watermark_stays_until_the_oldest_backup_contains_its_entry() {
+    for (highest, remaining) in [(10, 0), (20, 20)] {
+        let (dir, place) = place(&[10, 30], &[(2, 10)]);
+        for index in [highest, 9, highest] {
+            watermark::raise(&place, "aa", index).unwrap();
+        }
         prune(&place, "aa", &|| true).unwrap();
-        assert_eq!(groups(&place, "aa").unwrap()[0].end.index, remaining);
+        assert_eq!(groups(&place, "aa").unwrap()[0].watermark, remaining);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 3 + usize::from(remaining > 0));
     }
 }
 
 #[test]
-fn a_search_detects_a_missing_last_file_from_the_watermark() {
+fn a_watermark_does_not_demand_a_file_that_still_has_its_temporary_name() {
+    let (dir, place) = place(&[5], &[(2, 10)]);
+    let partial = dir.path().join(name::partial(&run(11, 20), 1));
+    std::fs::write(&partial, "").unwrap();
+    for index in [10, 20] {
+        watermark::raise(&place, "aa", index).unwrap();
+    }
+    assert_eq!(watermark::read(&place, "aa").unwrap(), 10);
+    std::fs::remove_file(partial).unwrap();
+    assert_eq!(watermark::read(&place, "aa").unwrap(), 20);
+}
+
+#[test]
+fn the_ends_file_of_an_earlier_release_counts_as_a_watermark() {
+    let (_dir, place) = place(&[5], &[(2, 10)]);
+    ends::store(&place, ("aa", "n1"), &[Point { index: 31, at_ms: 0 }]).unwrap();
+    assert_eq!(groups(&place, "aa").unwrap()[0].watermark, 31);
+}
+
+#[test]
+fn a_search_a_replay_and_a_restore_detect_the_loss_of_the_file_that_was_just_uploaded() {
     let (dir, place, files) = real();
-    let (last_run, last_file) = &files[1];
-    let group = Group { cluster: last_run.cluster.clone(), end: last_run.end, ..Group::default() };
-    let missing = || {
-        let mut entries = Entries::since(&place, &group, 0);
+    for (run, file) in files.clone() {
+        let content = std::fs::read(dir.path().join(&file.name)).unwrap();
+        place.remove(&file.name).unwrap();
+        let (sender, pieces) = tokio::sync::mpsc::channel(1);
+        sender.try_send(Ok(content.into())).unwrap();
+        drop(sender);
+        let (done, mut answer) = tokio::sync::oneshot::channel();
+        carry_out(&place, Errand::Store { run, token: 1, pieces, done });
+        answer.try_recv().unwrap().unwrap();
+    }
+    assert_eq!(place.list("").unwrap().len(), 4, "one backup, two files and one watermark");
+
+    let (Run { cluster, first, end }, last_file) = &files[1];
+    let searched = || {
+        let groups = groups(&place, cluster).unwrap();
+        let mut entries = Entries::since(&place, &groups[0], 0);
         while entries.read().unwrap().is_some() {}
         entries.missing_at_end()
     };
-    assert_eq!(missing(), None);
-    std::fs::remove_file(dir.path().join(&last_file.name)).unwrap();
-    assert_eq!(missing(), Some(Gap { first: last_run.first, last: last_run.end.index }));
+    let replayed = || verify(&place, (cluster, 0), None, &mut |_| ()).unwrap().remove(0).gaps.pop();
+    let restore = || state_at(&place, (cluster, Target::End), None, &mut |_| Ok(()), &mut |_| ());
+    assert_eq!([searched(), replayed()], [None; 2]);
+    assert_eq!(restore().unwrap().complete_until_ms(), end.at_ms);
+
+    place.remove(&last_file.name).unwrap();
+    assert_eq!([searched(), replayed()], [Some(Gap { first: *first, last: end.index }); 2]);
+    let error = restore().unwrap_err().to_string();
+    assert!(error.contains(&format!("move archive-{cluster}--*.watermark out")), "{error}");
+    watermark::remove(&place, cluster, end.index).unwrap();
+    assert_eq!(restore().unwrap().complete_until_ms(), files[0].0.end.at_ms);
 }
 
 #[test]
@@ -210,7 +253,9 @@ fn a_file_that_can_not_get_its_name_is_removed() {
     carry_out(&place, Errand::Store { run, token: 1, pieces, done });
     let error = answer.try_recv().unwrap().unwrap_err();
     assert!(error.contains("Is a directory"), "{error}");
-    assert_eq!(place.list("").unwrap(), before);
+    let mut added = place.list("").unwrap();
+    added.retain(|file| !before.contains(file));
+    assert!(matches!(&added[..], [file] if file.name.ends_with(".watermark")), "{added:?}");
 }
 
 /// A bucket that lists one backup with shards, and fails to open it.
@@ -285,7 +330,7 @@ impl Destination for Year {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
-        if prefix == ends::name("aa") {
+        if prefix == ends::name("aa") || prefix.ends_with("--") {
             return Ok(Vec::new());
         }
         assert!(prefix.starts_with(Name::PREFIX), "all of the archive is listed at once");

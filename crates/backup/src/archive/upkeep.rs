@@ -12,7 +12,7 @@ use super::forks::forks_after;
 use super::group::{cluster_of, if_intact, if_readable};
 use super::listing::{Chain, extend, files_after};
 use super::spans::named_point;
-use super::{ends, name};
+use super::{name, watermark};
 use crate::{Destination, File, Name, backups_among};
 
 /// The scheduled backups, in the order of the log. An operator's backup keeps no entries, or the
@@ -46,11 +46,6 @@ pub fn prune(
             prune_until(destination, &id.to_string(), state, goes_on)?;
         }
     }
-    if let Some((newest, _)) = backups.last()
-        && newest.shards == 0
-    {
-        ends::remove_if_covered(destination, cluster, newest.index)?;
-    }
     Ok(())
 }
 
@@ -74,7 +69,7 @@ fn prune_until(
             break;
         }
     }
-    Ok(())
+    watermark::prune(destination, cluster, oldest.index)
 }
 
 /// How far back the archive reaches from its end; `None` if no backup leads there. `known` is the

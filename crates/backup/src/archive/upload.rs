@@ -8,14 +8,14 @@ use std::thread;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::backup::archive::{Errand, Run};
+use quorate_api::backup::archive::{Errand, Point, Run};
 use tokio::sync::mpsc;
 
-use super::{ArchiveError, ends, listing, name, read_entries};
+use super::{ArchiveError, ends, listing, name, read_entries, watermark};
 use crate::{Destination, File};
 
-/// Each group gets a thread, up to this many. A file takes five requests to S3, so one thread would
-/// not get round all shards in an interval.
+/// Each group gets a thread, up to this many. A file takes seven requests to S3, so one thread
+/// would not get round all shards in an interval.
 const THREADS_MAX: usize = 8;
 
 /// Stores a node's archive, until the node has stopped.
@@ -94,7 +94,11 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
             drop(done.send(stored.map_err(|error| error.to_string())));
         }
         Errand::StoreEnds { cluster, by, ends, done } => {
-            let stored = prepared.and_then(|()| ends::store(destination, (&cluster, &by), &ends));
+            let stored = prepared.and_then(|()| match ends.as_slice() {
+                // One index without a time says nothing about idle groups, so it is a watermark.
+                [Point { index, at_ms: 0 }] => watermark::raise(destination, &cluster, *index),
+                ends => ends::store(destination, (&cluster, &by), ends),
+            });
             drop(done.send(stored.map_err(|error| error.to_string())));
         }
     }
@@ -118,9 +122,18 @@ fn store(
         upload.write_all(&piece)?;
     }
     let file = File { name: partial, bytes: upload.finish()? };
-    let checked = read_entries(destination, (run, &file), &mut |_| Ok(()));
-    checked.and_then(|_| Ok(destination.rename(&file, &name::of(run))?)).inspect_err(|_| {
+    let remove_partial = |_: &ArchiveError| {
         // Each attempt would leave one. If this fails, too, the maker of a backup removes it.
         drop(destination.remove(&file.name));
-    })
+    };
+    read_entries(destination, (run, &file), &mut |_| Ok(())).inspect_err(remove_partial)?;
+    // The entries matter more than the watermark, so its failure is reported only after the rename.
+    let raised = watermark::raise(destination, &run.cluster, run.end.index);
+    let renamed = destination.rename(&file, &name::of(run));
+    renamed.map_err(ArchiveError::from).inspect_err(remove_partial)?;
+    raised?;
+    if let Err(error) = watermark::remove(destination, &run.cluster, run.first - 1) {
+        tracing::debug!(%error, "the previous watermark stays until the next backup removes it");
+    }
+    Ok(())
 }

@@ -3,8 +3,8 @@
 //!
 //! After a gap, the replay continues from the next backup, but the verification fails, because
 //! entries that were never archived look like a deleted file. Backups after the end of the archive
-//! are only checked for damage, because an idle cluster looks like a cluster that has stopped
-//! archiving.
+//! are only checked for damage, because an idle cluster looks like a cluster whose archiving was
+//! disabled.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -158,15 +158,15 @@ fn verify_group(
         };
         (all.to, all.digest) = (point_of(&replay.header()), replay.keyspace().digest());
         all.entries += all.to.index - start.state.index;
-        has_ended = all.note_gap(resumes_at, group.end);
+        has_ended = all.note_gap(resumes_at, group.watermark);
     }
 }
 
 impl Replayed {
-    /// Notes the entries that are missing after a replay: up to the next file, or to the `end` that
-    /// the archive has had. True if there are none.
-    fn note_gap(&mut self, resumes_at: Option<u64>, end: Point) -> bool {
-        let lost_end = (self.to.index < end.index).then(|| end.index.saturating_add(1));
+    /// Notes the entries that are missing after a replay: up to the next file, or to the group's
+    /// `watermark`. True if there are none.
+    fn note_gap(&mut self, resumes_at: Option<u64>, watermark: u64) -> bool {
+        let lost_end = (self.to.index < watermark).then(|| watermark.saturating_add(1));
         let Some(next) = resumes_at.or(lost_end) else { return true };
         // A backup within a gap meets the same one again.
         if self.gaps.last().is_none_or(|last| last.last != next - 1) {

@@ -2,9 +2,9 @@
 //! for example because its disk is full.
 //!
 //! Such a member has archived its whole log, so its archive looks like that of an idle cluster. The
-//! member therefore records in the watermark file how far the other members' logs have advanced,
-//! and a restore to the end of the archive fails instead of omitting writes. In a sharded cluster,
-//! the `shards` crate maintains that file.
+//! member therefore raises the watermark, which normally follows the uploads, to the index that the
+//! other members have reached. A restore to the end of the archive then fails instead of omitting
+//! writes. In a sharded cluster, the root group detects such shards in [`super::coverage`].
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use quorate_env::Mono;
 pub(super) struct Shortfall {
     /// The index of the missing entry, and when another member reported having applied it.
     missing: Option<(u64, Mono)>,
-    /// The index to record in the watermark file with the next upload attempt.
+    /// The index to raise the watermark to with the next upload attempt.
     due: Option<u64>,
-    /// The highest index that this member has recorded in the watermark file.
+    /// The highest index that this member has raised the watermark to.
     recorded: u64,
 }
 
@@ -45,7 +45,7 @@ impl Shortfall {
         self.recorded = self.recorded.max(index);
     }
 
-    /// True if the watermark file demands entries after `archived`. These entries must be uploaded
+    /// True if the watermark demands entries after `archived`. These entries must be uploaded
     /// even if they contain no client write.
     pub(super) fn expects_entries_after(&self, archived: u64) -> bool {
         self.recorded > archived

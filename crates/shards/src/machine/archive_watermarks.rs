@@ -1,11 +1,11 @@
 //! Tracks the time up to which the log archives of all Raft groups are complete, for point-in-time
 //! recovery (`docs/design/backups.md`).
 //!
-//! An idle group uploads no files, so its archive looks the same as an archive whose uploads have
-//! failed. The backup location therefore stores a *watermark* for each group (an "end" in the file
-//! format): a log index, and a time up to which no client write followed that index. Without
-//! watermarks, a point-in-time recovery would either fail at the first idle group, or lose the last
-//! writes of a group whose archive is behind.
+//! Every upload records how far its own group's archive reaches, as in an unsharded cluster. But
+//! all groups are restored to a common time, and an idle group uploads no files. The `.ends` file
+//! therefore extends each group's watermark with a time up to which no client write followed the
+//! watermark's log index. Without that time, a point-in-time recovery would either fail at the
+//! first idle group, or lose the last writes of a group whose archive is behind.
 //!
 //! A node computes the watermarks of its local members, and reads the other watermarks from the
 //! cluster-wide status table.

@@ -50,6 +50,9 @@ pub(super) fn restore(
         ("versioned_keys", restored.verified.versioned_keys.into()),
         ("archive_end", end.index.into()),
     ];
+    if target == Target::End {
+        facts.push(("complete_to_ms", state.built.complete_until_ms().into()));
+    }
     let (table, when) = if shards.is_empty() {
         (String::new(), format!("entry {}, at {}", header.index, exact_time(header.timestamp_ms)))
     } else {

@@ -23,6 +23,7 @@ use super::input::Input;
 use super::place::{self, Place, failed};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
+use crate::output::moment;
 use crate::settings::layers::Layers;
 use crate::{settings, stop};
 
@@ -258,7 +259,27 @@ pub(crate) fn visit(
     if let Target::Until(at_ms) = target {
         warn_if_log_is_ahead(destination, &cluster, at_ms)?;
     }
-    Ok(archive::state_at(destination, (&cluster, target), dir, take, &mut progress())?)
+    let built = archive::state_at(destination, (&cluster, target), dir, take, &mut progress())?;
+    if target == Target::End {
+        warn_of_unarchived_writes(built.complete_until_ms());
+    }
+    Ok(built)
+}
+
+/// States until when the archive is complete. An archive whose uploads have stopped looks like the
+/// archive of an idle cluster, so only the operator can tell whether later writes are missing.
+fn warn_of_unarchived_writes(complete_until_ms: u64) {
+    let extent = match complete_until_ms {
+        0 => "the backup location does not show until when the archive is complete".to_owned(),
+        at_ms => format!(
+            "the archive is known to be complete only until {}",
+            moment::show(at_ms, quorate::env::real::env().clock.wall_ms())
+        ),
+    };
+    quorate_client::progress::say(&format!(
+        "warning: {extent}. If clients wrote later, those writes may be missing from this state. \
+         If the cluster or one of its data directories still exists, keep it until you have checked"
+    ));
 }
 
 fn warn_if_log_is_ahead(
