@@ -72,6 +72,18 @@ pub struct ArchiveRow {
     pub end: Point,
 }
 
+impl ArchiveRow {
+    /// Copies the restorable range from `other`, unless this row's reporter knows the range itself.
+    /// The watermark is not copied, because it is valid only for its reporter's backup location.
+    fn complete_from(&mut self, other: &Self) {
+        // Only a member that archives the group reports a timestamp.
+        if self.stamp_ms == 0 && other.from_ms >= self.from_ms.max(1) {
+            self.from_ms = other.from_ms;
+            self.archived_ms = self.archived_ms.max(other.archived_ms);
+        }
+    }
+}
+
 impl Row {
     /// Returns the status of this shard's member on the node `name`.
     pub fn member(&self, name: &str) -> Option<&MemberStatus> {
@@ -160,13 +172,19 @@ impl Reports {
         if position(&report.progress) >= position(&table.progress) {
             table.progress = report.progress;
         }
-        for (shard, row) in report.shards {
+        for (shard, mut row) in report.shards {
             let is_fresh = now.since(*self.received_at.entry(shard).or_insert(now)) < STALE_AFTER;
             let outranks = |old: &Row| old.status.id != row.status.id && old.rank() > row.rank();
-            if !is_fresh || !table.shards.get(&shard).is_some_and(outranks) {
-                table.shards.insert(shard, row);
-                self.received_at.insert(shard, now);
+            // A leader without backup settings does not know what the other members have archived.
+            if let Some(old) = table.shards.get_mut(&shard) {
+                if is_fresh && outranks(old) {
+                    old.archive.complete_from(&row.archive);
+                    continue;
+                }
+                row.archive.complete_from(&old.archive);
             }
+            table.shards.insert(shard, row);
+            self.received_at.insert(shard, now);
         }
     }
 
@@ -267,6 +285,29 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_supplies_the_restorable_range_if_the_leader_does_not_archive() {
+        let mut reports = Reports::default();
+        let end = Point { index: 5, at_ms: 8 };
+        let known = ArchiveRow { stamp_ms: 9, archived_ms: 8, from_ms: 7, end };
+        let range = ArchiveRow { archived_ms: 8, from_ms: 7, ..ArchiveRow::default() };
+        let without_backup = ArchiveRow { from_ms: 0, ..known };
+        for (id, role, archive, expected) in [
+            ("a", Role::Leader, ArchiveRow::default(), ArchiveRow::default()),
+            ("b", Role::Follower, known, range),
+            ("c", Role::Follower, ArchiveRow::default(), range),
+            ("a", Role::Leader, ArchiveRow::default(), range),
+            ("a", Role::Leader, without_backup, without_backup),
+            ("b", Role::Follower, known, without_backup),
+        ] {
+            let status = Status { id: id.to_owned(), role, ..Status::default() };
+            let row = Row { status: status.into(), archive, ..Row::default() };
+            let shards = [(ShardId(1), row)].into();
+            reports.merge(Table { shards, ..Table::default() }, Mono::default());
+            assert_eq!(reports.table.shards[&ShardId(1)].archive, expected, "{id}");
+        }
+    }
 
     #[test]
     fn the_table_has_the_word_of_the_newest_leader_until_that_is_silent() {
