@@ -56,12 +56,20 @@ fn what_is_missing_is_asked_for() {
 }
 
 #[test]
-fn backups_are_listed_at_the_location_in_the_configuration_file() {
+fn backup_commands_use_the_location_in_the_configuration_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("node.toml");
     std::fs::write(&file, format!("backup-to = '{}'", dir.path().display())).unwrap();
     let ended = run(&["backup", "list", "--config", file.to_str().unwrap()]);
     assert!(ended.out.contains("has no backups"), "{ended:?}");
+    let data = dir.path().join("new");
+    let restore = ["restore", "--id", "n1", "--data-dir", data.to_str().unwrap()];
+    for command in [&["verify"][..], &["verify", "--replay"], &restore, &["log"]] {
+        let ended = run(&[&["backup"], command, &["--config", file.to_str().unwrap()]].concat());
+        assert!(ended.code == Some(1) && ended.err.contains("has no backups"), "{ended:?}");
+        let ended = run(&[&["backup"], command].concat());
+        assert!(ended.code == Some(2) && ended.err.contains("sets backup-to"), "{ended:?}");
+    }
     let ended = run(&["backup", "list"]);
     assert!(ended.code == Some(2) && ended.err.contains("sets backup-to"), "{ended:?}");
 }

@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(invocation.table.name, "backup create");
         assert_eq!(invocation.flags.get("file"), Some("f"));
         assert_eq!(invocation.flags.get("addr"), Some("a:1"));
-        assert!(parsed(&["quorate", "backup", "verify"]).is_err());
+        assert!(parsed(&["quorate", "backup", "create"]).is_err());
         assert!(parsed(&["quorate", "backup"]).is_err());
         let text = wrong_usage(invocation.table, "x").to_string();
         assert!(text.contains("Usage: quorate backup create"), "{text}");

@@ -135,3 +135,36 @@ fn the_advice_for_a_key_file_with_a_passphrase_is_to_decrypt_a_copy() {
         assert!(ended.code == Some(2) && ended.err.contains("decrypt a copy"), "{ended:?}");
     }
 }
+
+#[test]
+fn a_saved_connection_supplies_the_location_and_survives_a_file_with_backup_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let [place, saved, config] =
+        ["place", "connection.toml", "backups.toml"].map(|name| text(&dir.path().join(name)));
+    let cluster = Cluster::with_flags(1, &flags(&place));
+    archived(&cluster, 0);
+    cluster.tell(0, &["JSON.SET", "order", "$", "1"]);
+    archived(&cluster, 0);
+    cluster.tell(0, &["JSON.DEL", "order"]);
+    archived(&cluster, 0);
+    let succeeds = |args: &[&str]| {
+        let mut command = crate::quorate::command(args);
+        let output = command.env("QUORATE_CONNECTION", &saved).output().unwrap();
+        assert!(output.status.success(), "{args:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    succeeds(&["connection", "save", "--addr", cluster.addr(0)]);
+    assert!(succeeds(&["backup", "list"]).contains("RESTORABLE"));
+    let log = succeeds(&["backup", "log", "--command", "del", "--key", "order"]);
+    let [_, time, _, "JSON.DEL order\n"] = log.split("  ").collect::<Vec<_>>()[..] else {
+        panic!("{log}")
+    };
+
+    fs::write(&config, format!("backup-to = {place:?}")).unwrap();
+    let spool = ["--spool-dir", &text(dir.path()), "--config", &config];
+    succeeds(&[&["import", &place, "--before", time, "--missing"][..], &spool].concat());
+    assert_eq!(cluster.ask::<String>(0, &["JSON.GET", "order"]), "1");
+    // An offline command must not depend on the saved connection.
+    fs::write(&saved, "not TOML").unwrap();
+    assert!(succeeds(&["backup", "list", "--config", &config]).contains("RESTORABLE"));
+}

@@ -1,6 +1,7 @@
 //! Implements `quorate backup create`, `list`, `verify` and `restore`. These commands save a
 //! cluster's state to a file, inspect such files, and create a new cluster from one.
 
+mod discovery;
 mod download;
 pub(crate) mod encryption;
 pub(crate) mod input;
@@ -164,6 +165,7 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
+    let layers = discovery::with_location(layers)?;
     let missing = || Failure::usage(state::NO_LOCATION);
     let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
     let mut counter = Counter::new(&*destination);

@@ -12,27 +12,52 @@ const INPUT: Flag = Flag::word(
     "FILE",
     "The backup to read: a file, s3://BUCKET/KEY, or - for standard input. A directory or \
      s3://BUCKET/PREFIX selects the newest backup that `quorate backup list` shows at that \
-     location.",
+     location. Default: backup-to in the --config file.",
 )
-.offer(Offer::File);
+.offer(Offer::File)
+.optional();
 const NODE_CONFIG: Flag =
     Flag::file("config", "A node's configuration file. Only its backup and S3 settings are used.")
         .on_command_line_only();
+const CONFIG_OF_LOCATION: Flag = Flag::file(
+    "config",
+    "A node's configuration file, or another file with backup, S3 and connection settings.",
+)
+.on_command_line_only();
 const PLACE: Flag = Flag::word(
     "place",
     "PLACE",
     "The backup location, either a directory or s3://BUCKET/PREFIX. Default: backup-to in the \
-     --config file.",
+     --config file, or else backup-to of the node in --addr or the saved connection.",
 )
 .offer(Offer::Directory)
 .optional();
+/// The node that `list` and `log` ask if they have no location.
+const CONNECTION: Family = Family {
+    heading: "Connection",
+    flags: &[
+        Flag::list(
+            "addr",
+            "HOST[:PORT]",
+            "The HTTP address or URL of a node to ask for the location, if PLACE is omitted.",
+        ),
+        USER,
+        PASSWORD,
+        TLS,
+        TLS_CA,
+        TLS_NAME,
+        TLS_CERT,
+        TLS_KEY,
+    ],
+};
 pub(super) const BEFORE: Flag = Flag::value(
     "before",
     "INDEX",
     "Recover the state just before this entry of the log archive. Use `quorate backup log` to \
      find the index. For a sharded cluster, specify SHARD:INDEX. The other shards are then \
      recovered to the time of that entry or, if the entry is a flush such as FLUSHALL, to just \
-     before the same flush.",
+     before the same flush. You can also specify the entry's time, which excludes all entries \
+     from that time on.",
 )
 .on_command_line_only();
 pub(super) const UNTIL: Flag = Flag::value(
@@ -106,7 +131,8 @@ pub(super) const LIST: CommandTable = CommandTable {
         point-in-time recovery.",
     env_prefix: "QUORATE_",
     families: &[
-        Family { heading: "Options", flags: &[PLACE, NODE_CONFIG, OUTPUT] },
+        Family { heading: "Options", flags: &[PLACE, CONFIG_OF_LOCATION, OUTPUT] },
+        CONNECTION,
         DECRYPTION,
         S3,
     ],
@@ -129,8 +155,8 @@ pub(super) const LOG: CommandTable = CommandTable {
                 Flag::list(
                     "command",
                     "NAME",
-                    "Show only these commands. `del` and `set` also match deletes and puts from \
-                     HTTP and etcd clients.",
+                    "Show only these commands. `del` and `set` also match JSON.DEL and JSON.SET, \
+                     and deletes and puts from HTTP and etcd clients.",
                 )
                 .on_command_line_only(),
                 Flag::value(
@@ -148,10 +174,11 @@ pub(super) const LOG: CommandTable = CommandTable {
                 )
                 .on_command_line_only(),
                 CLUSTER,
-                NODE_CONFIG,
+                CONFIG_OF_LOCATION,
                 OUTPUT,
             ],
         },
+        CONNECTION,
         DECRYPTION,
         S3,
     ],
@@ -224,7 +251,7 @@ pub(super) const RESTORE: CommandTable = CommandTable {
                 Flag::file(
                     "config",
                     "The new node's configuration file. The command uses its data-dir, id, \
-                     engine, backup-key-file and S3 settings.",
+                     engine, backup-to, backup-key-file and S3 settings.",
                 )
                 .on_command_line_only(),
                 Flag::dir(

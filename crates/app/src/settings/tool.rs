@@ -12,10 +12,11 @@ use quorate_client::redis::connection::Endpoint;
 use quorate_client::{Login, Nodes, http, redis};
 use quorate_env::mux::Protocol;
 
+use self::saved::Fallback;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
-use crate::flags::{BACKUP_RESTORE, FOR_TOOLS, SERVE};
+use crate::flags::{BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, SERVE};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
@@ -31,6 +32,7 @@ pub(crate) fn layers(
     let env = Layer::of_env(table, |name| std::env::var_os(name))?;
     let config = flags.get("config").map(str::to_owned);
     let mut layers = Layers::new(table, vec![flags, env]);
+    let mut fallback = Fallback::SavedConnection;
     if let Some(name) = config {
         let file = file::read(&[table, SERVE, FOR_TOOLS], &name)?;
         let mut layer = of_file(&file, &name, &layers, protocol);
@@ -42,13 +44,28 @@ pub(crate) fn layers(
         }
         if let Some(location) = file.get("backup-to") {
             layer.put("place", location);
+            if [BACKUP_RESTORE.name, BACKUP_VERIFY.name].contains(&table.name) {
+                layer.put("file", location);
+            }
+        }
+        if !has_only_backup_settings(&file, table) {
+            fallback = Fallback::LocalNode;
         }
         layers.push(layer);
     }
     let mut layers = url::expand(layers)?;
-    saved::apply(&mut layers)?;
+    saved::apply(&mut layers, fallback)?;
     layers.push(Layer::of_defaults(table));
     Ok(layers)
+}
+
+/// Returns true if `file` describes a backup location, but neither a node nor a connection.
+fn has_only_backup_settings(file: &Layer, table: &CommandTable) -> bool {
+    let is_for_backups =
+        |name: &str| ["backup-", "archive-", "s3-"].iter().any(|it| name.starts_with(it));
+    let names = table.flags().chain(SERVE.flags()).chain(FOR_TOOLS.flags()).map(|flag| flag.name);
+    let mut given = names.filter(|name| file.get(name).is_some()).peekable();
+    given.peek().is_some() && given.all(is_for_backups)
 }
 
 /// The addresses in `--addr`; at least one.

@@ -15,6 +15,8 @@ use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
+const NO_BACKUP: &str = "specify a backup file, a backup location or - for standard input, or \
+                         pass --config with a file that sets backup-to";
 const NEEDS_LOCATION: &str =
     "this flag requires a backup directory or an S3 prefix, not a single backup file";
 
@@ -42,7 +44,7 @@ pub(crate) enum Newest {
 impl Input {
     /// The backup that the argument `word` means.
     pub(crate) fn of(layers: &Layers, word: &str, newest: Newest) -> Result<Self, Failure> {
-        let missing = || Failure::usage("specify a backup, or - for standard input");
+        let missing = || Failure::usage(NO_BACKUP);
         let place = Place::of(layers, word)?.ok_or_else(missing)?;
         if let Place::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use self::writes::{Filter, Shown};
 use super::place::failed;
-use super::{show_warnings, state, wants_json};
+use super::{discovery, show_warnings, state, wants_json};
 use crate::failure::Failure;
 use crate::flags::BACKUP_LOG;
 use crate::output::{self, moment};
@@ -33,7 +33,9 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show_warnings();
     let layers = tool::layers(BACKUP_LOG, flags, Protocol::Http)?;
     let (json, since_ms) = (wants_json(&layers)?, state::since_ms(&layers)?);
-    let (filter, destination) = (Filter::of(&layers)?, state::destination(&layers, "place")?);
+    let filter = Filter::of(&layers)?;
+    let layers = discovery::with_location(layers)?;
+    let destination = state::destination(&layers, "place")?;
     let cluster = state::cluster(&layers, &*destination)?;
     let (groups, mut logs) = (archive::groups(&*destination, &cluster)?, Vec::new());
     for group in &groups {

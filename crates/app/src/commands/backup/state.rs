@@ -60,15 +60,20 @@ pub(crate) fn target(layers: &Layers) -> Result<Option<Target>, Failure> {
     Ok(until.or(layers.parse("before", before)?))
 }
 
-/// An entry as `backup log` names it: INDEX, or SHARD:INDEX.
+/// An entry as `backup log` prints it: its INDEX, its SHARD:INDEX, or its time.
 fn before(text: &str) -> Result<Target, String> {
+    if let Ok(at_ms) = archive::parse_time(text) {
+        return Ok(Target::Until(at_ms.saturating_sub(1)));
+    }
+    let advice = "specify a log entry as `backup log` prints it, such as 48113, 2:48113 in a \
+                  cluster with shards, or '2026-12-30 14:02:07.311 UTC'. For an age such as 5m, or \
+                  for `end`, use --until";
     let Some((shard, index)) = text.split_once(':') else {
-        return settings::number(text, 1..=u64::MAX).map(Target::Before);
+        let index = settings::number(text, 1..=u64::MAX);
+        return index.map(Target::Before).map_err(|_| advice.to_owned());
     };
     let shard = shard.parse().ok().filter(|shard| usize::from(*shard) <= SHARDS_MAX).map(ShardId);
     let entry = shard.zip(index.parse().ok().filter(|index| *index > 0));
-    let advice = "specify a log entry as `backup log` prints it, such as 48113, or 2:48113 in a \
-                  cluster with shards";
     entry.map(|(shard, index)| Target::BeforeIn(shard, index)).ok_or_else(|| advice.to_owned())
 }
 
@@ -355,6 +360,16 @@ mod tests {
     use super::*;
     use crate::flags::BACKUP_RESTORE;
     use crate::settings::layers::{Layer, Source};
+
+    #[test]
+    fn before_excludes_the_entry_whose_time_the_log_has_printed() {
+        let printed = archive::exact_time(951_782_399_040);
+        assert_eq!(before(&printed), Ok(Target::Until(951_782_399_039)));
+        assert_eq!(before("2:7"), Ok(Target::BeforeIn(ShardId(2), 7)));
+        for wrong in ["5m", "end", "14:02:07", "0"] {
+            assert!(before(wrong).unwrap_err().contains("use --until"), "{wrong}");
+        }
+    }
 
     #[test]
     fn until_accepts_an_age() {

@@ -28,11 +28,19 @@ pub(crate) const GROUPS: [&[&str]; 6] = [
     &["tls-cert", "tls-key"],
 ];
 /// The last words of the commands that destroy nothing. All other commands name their cluster.
-const HARMLESS: [&str; 15] = [
+const HARMLESS: [&str; 16] = [
     "get", "keys", "watch", "lock", "locks", "leases", "status", "doctor", "slowlog", "clients",
-    "export", "list", "show", "plan", "create",
+    "export", "list", "show", "plan", "create", "log",
 ];
 const WRITABLE_BY_OTHERS: u32 = 0o022;
+
+/// The cluster that a command without an address refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fallback {
+    SavedConnection,
+    /// The command has a node's configuration file, and that node listens on the default address.
+    LocalNode,
+}
 
 /// Returns the path of the file, or `None` if the file is disabled or there is no home directory.
 pub(crate) fn location() -> Option<PathBuf> {
@@ -81,11 +89,16 @@ fn parse(path: &Path) -> Result<Layers, Failure> {
 ///
 /// # Errors
 /// The command needs the saved address, but the file is unusable.
-pub(super) fn apply(given: &mut Layers) -> Result<(), Failure> {
+pub(super) fn apply(given: &mut Layers, fallback: Fallback) -> Result<(), Failure> {
     let table = given.table;
     let has_addr = given.get("addr").is_some();
     // A health probe and a node's file without `listen` both refer to the local node.
-    let is_local = !has_addr && (table.name == HEALTH.name || given.get("config").is_some());
+    let is_local = !has_addr && (table.name == HEALTH.name || fallback == Fallback::LocalNode);
+    // `backup list` and `backup log` connect only to ask for the location.
+    let is_offline = table.flag("place").is_some() && given.get("place").is_some();
+    if is_offline {
+        return Ok(());
+    }
     if table.flag("addr").is_none() || table.name == connection::SAVE.name || is_local {
         return Ok(());
     }

@@ -22,8 +22,15 @@ const WORD_BYTES_MAX: usize = 256;
 /// The command of Redis that does the same, if users may know it by that name.
 fn known_as(id: Id) -> Option<&'static str> {
     Some(match id {
-        Id::KvDelete | Id::VkvDel | Id::Unlink | Id::Getdel | Id::Delex | Id::Delifeq => "DEL",
-        Id::KvPut | Id::VkvPut => "SET",
+        Id::KvDelete
+        | Id::VkvDel
+        | Id::Unlink
+        | Id::Getdel
+        | Id::Delex
+        | Id::Delifeq
+        | Id::JsonDel
+        | Id::JsonForget => "DEL",
+        Id::KvPut | Id::VkvPut | Id::JsonSet => "SET",
         Id::KvRestore | Id::KvLoad | Id::KvUsed | Id::RestorePiece | Id::JsonRestore => "RESTORE",
         _ => return None,
     })
@@ -215,6 +222,14 @@ mod tests {
     use quorate_api::OwnedArgs;
 
     use super::*;
+
+    #[test]
+    fn del_and_set_also_find_the_writes_of_json_documents() {
+        for (id, name) in [(Id::JsonDel, "del"), (Id::JsonForget, "del"), (Id::JsonSet, "set")] {
+            assert!(is_called(command::spec(id), name), "{id:?}");
+        }
+        assert!(!is_called(command::spec(Id::JsonSet), "del"));
+    }
 
     #[test]
     fn dropping_an_index_matches_any_key_only_if_it_deletes_the_documents() {
