@@ -143,20 +143,6 @@ pub(crate) fn wait_until_archived(cluster: &Cluster, node: usize) {
     });
 }
 
-/// Waits until the stored watermark of the last shard is later than `after_ms`. A later archived
-/// entry already makes that time restorable, but only the watermark reveals the loss of its file.
-#[track_caller]
-fn wait_for_last_watermark(dir: &Path, after_ms: u64) {
-    until("the watermark is stored", LONG, || {
-        let mut paths = names(dir).into_iter().map(|name| dir.join(name));
-        let path = paths.find(|path| path.extension().is_some_and(|it| it == "ends"));
-        let bytes = fs::read(path.ok_or("no watermark file")?).map_err(|it| it.to_string())?;
-        let (watermarks, _checksum) = bytes.split_last_chunk::<16>().unwrap();
-        let at_ms = u64::from_le_bytes(*watermarks.last_chunk().unwrap());
-        if at_ms > after_ms { Ok(()) } else { Err(format!("{at_ms} is not after {after_ms}")) }
-    });
-}
-
 /// The entries and the times that `backup log` shows.
 fn log(source: &[&str], filter: &[&str]) -> Vec<[String; 2]> {
     let out = done(&[&["backup", "log"], source, filter].concat());
@@ -311,9 +297,7 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
         json(&["backup", "create", place, "--addr", cluster.addr(0)])["file"].take()
     });
     cluster.tell(0, &["FLUSHALL"]);
-    let flushed_ms = quorate::env::real::env().clock.wall_ms();
     wait_until_archived(&cluster, 0);
-    wait_for_last_watermark(dir.path(), flushed_ms);
     cluster.kill(&[0]);
 
     // The root is idle, so only the times in their names order the two.
@@ -325,7 +309,8 @@ fn backups_are_replayed_in_the_order_of_each_shard_and_a_flush_that_one_lacks_ge
 
     let root = ClusterId(u64::from_str_radix(verified["cluster"].as_str().unwrap(), 16).unwrap());
     let of_shard = format!("archive-{}-", cluster_of_shard(root, ShardId(4)));
-    let lost = names(dir.path()).into_iter().filter(|name| name.starts_with(&of_shard));
+    let is_lost = |name: &String| name.starts_with(&of_shard) && name.ends_with(".qar");
+    let lost = names(dir.path()).into_iter().filter(is_lost);
     lost.for_each(|name| fs::remove_file(dir.path().join(name)).unwrap());
     let listed = run(&["backup", "log", place, "--command", "flushall"]);
     assert!(listed.code == Some(1) && listed.err.contains("are missing"), "{listed:?}");
