@@ -16,6 +16,7 @@ mod derived_keys;
 mod errors;
 mod full;
 mod refused;
+mod resubmission;
 
 pub use self::commands::{is_scoped_by_first_key, matched_start, named_keys, searched_prefixes};
 pub use self::compound::Denial;
@@ -24,6 +25,7 @@ pub use self::derived_keys::{DERIVED_KEYS_FORMAT, check_derived_key};
 pub use self::errors::{is_cross_slot, several_slots};
 pub use self::full::FullScope;
 pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};
+pub use self::resubmission::{Request, Resubmission};
 use crate::command::{self, Keys, Routing};
 use crate::namespace::SLOTS_ONLY;
 use crate::{Args, CommandId as Id, OwnedArgs, Reply, Session, Spec, Transaction};
@@ -69,6 +71,11 @@ pub trait ScopedSession: Session {
     fn awaited_ids(&self) -> Option<OwnedArgs>;
     /// Wakes the task that is waiting for the session's next reply.
     fn wake(&mut self);
+    /// Returns the request whose reply was collected last, if that request had no scope and was
+    /// still waiting to start when the cluster's first split was planned.
+    fn take_resubmission(&mut self) -> Option<Resubmission> {
+        None
+    }
 }
 
 /// The data that a command accesses, which determines how it is routed to shards.

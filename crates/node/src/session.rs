@@ -10,7 +10,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::buffers::Pool;
 use quorate_api::delivery::Recipient;
-use quorate_api::scope::{FullScope, ScopedSession};
+use quorate_api::scope::{FullScope, Resubmission, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
@@ -142,6 +142,10 @@ impl ScopedSession for NodeSession {
 
     fn wake(&mut self) {
         self.pipeline.wake();
+    }
+
+    fn take_resubmission(&mut self) -> Option<Resubmission> {
+        self.pipeline.take_resubmission()
     }
 }
 

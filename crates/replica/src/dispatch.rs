@@ -265,6 +265,7 @@ impl Replica {
 
     /// Places a read beside the last write that came in.
     fn place_read(&mut self, side: Side, (waiter, part): Released) {
+        self.keep_if_split_is_planned(&waiter, &part);
         let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
         self.writes.place(side, waiter, &part, keyspace);
     }
@@ -395,7 +396,17 @@ impl Replica {
         self.execute(released);
     }
 
+    /// Keeps a released command that the cluster's first split may reject. Only the root group has
+    /// a layout, and only once that split is planned.
+    #[inline]
+    fn keep_if_split_is_planned(&self, waiter: &Waiter, part: &[u8]) {
+        if self.layout().is_some() {
+            waiter.keep_for_resubmission(part);
+        }
+    }
+
     fn execute(&mut self, (waiter, part): Released) {
+        self.keep_if_split_is_planned(&waiter, &part);
         let commands = if waiter.kind().is_write() { entry::commands_in(&part) } else { 0 };
         self.route(waiter, commands, |out| out.extend_from_slice(&part));
         self.wake();

@@ -11,6 +11,7 @@ mod executed;
 mod permits;
 mod pops;
 mod read_order;
+mod resubmission;
 mod senders;
 mod workers;
 
@@ -33,6 +34,7 @@ use self::permits::Permits;
 use self::pops::Pops;
 use self::read_order::ReadOrder;
 pub(crate) use self::read_order::Retracted;
+use self::resubmission::Kept;
 use self::senders::Senders;
 use self::workers::Worker;
 pub(crate) use self::workers::Workers;
@@ -171,6 +173,7 @@ struct State {
     signature: Option<u64>,
     senders: Senders,
     executed: Executed,
+    kept: Kept,
 }
 
 /// A session's state, shared by its connection and its waiters.

@@ -45,6 +45,7 @@
 //! owner, and preserves the order of the client's requests within each slot.
 
 mod admin;
+mod adoption;
 mod alarms;
 mod blocked;
 mod client;
@@ -64,6 +65,7 @@ mod planted;
 mod relay;
 pub(crate) mod remote;
 mod retry;
+mod retry_timer;
 pub(crate) mod returns;
 mod routes;
 mod saved_request;

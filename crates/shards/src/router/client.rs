@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
-use quorate_api::scope::{FullScope, ScopedSession};
+use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
 use quorate_node::planted::{self, Planted};
@@ -68,33 +68,6 @@ impl Client {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
-    }
-
-    /// Takes over the session that the client used on the root group before the router started. Of
-    /// the session's outstanding requests, only a final blocking command was saved (`blocking`), so
-    /// the others cannot be retried.
-    pub(super) fn adopt(
-        &mut self,
-        mut root: Box<dyn ScopedSession>,
-        mut blocking: Option<SavedRequest>,
-    ) {
-        assert!(self.sessions.root.is_none(), "the router takes over a session only once");
-        assert!(self.queue.is_empty(), "no request is routed before the session is taken over");
-        for remaining in (0..root.outstanding()).rev() {
-            let mut submission = Submission::without_request(State::Sent(ROOT_UPSTREAM));
-            if remaining == 0
-                && let Some(saved) = blocking.take()
-            {
-                submission = Submission::new(saved, submission.parts);
-            }
-            let part_id = (self.first_sequence + self.queue.len() as u64, 0);
-            self.sessions.find_or_insert(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(part_id);
-            self.queue.push_back(submission);
-        }
-        // Wake the front-end task so that it polls again and registers its waker with the router.
-        // Otherwise responses from shards would not wake the task.
-        root.wake();
-        self.sessions.root = Some(root);
     }
 
     /// Queues a request that the router has rejected, so that the client receives the error in
@@ -186,7 +159,7 @@ impl Client {
             Ok(_) => false,
             Err(error) => error.is_moved() && submission.saved.is_some(),
         };
-        let Submission { parts, kind, attached_scripts, held_since, .. } = submission;
+        let Submission { parts, kind, attached_scripts, retry_timer, .. } = submission;
         let Some(part) = parts.all_mut().get_mut(index) else { return };
         if !attached_scripts.is_empty() {
             self.sessions.record_loaded_scripts(
@@ -199,7 +172,7 @@ impl Client {
         if is_rejected {
             let now = routes.env.clock.now();
             routes.on_rejection(part.shard, now);
-            if now.since(*held_since.get_or_insert(now)) < routes.request_timeout {
+            if retry_timer.on_rejection(now, routes.request_timeout) {
                 if response.answer.is_ok() {
                     // The router itself withdrew this blocking command, so the retry may go to the
                     // same member.
@@ -292,7 +265,7 @@ impl Client {
         if sent_on != upstream {
             return;
         }
-        submission.held_since = None;
+        submission.retry_timer.stop();
         if let Some(blocked) = submission.blocked() {
             blocked.waiting = waiting;
             blocked.ids = ids.or(blocked.ids.take());
@@ -418,6 +391,7 @@ impl Client {
                 return self.poll_root_wait_status(routes);
             };
             let execution_time = root.execution_time(0);
+            self.restore_request(routes, next, &answer);
             self.on_response(
                 routes,
                 ROOT_UPSTREAM,

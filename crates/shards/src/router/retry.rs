@@ -215,13 +215,14 @@ impl Client {
                     Action::Expire => part.complete(Ok(Reply::NilArray).into()),
                     Action::AwaitResponse => {
                         pass.unsettled.add(part);
-                        submission.held_since = None;
+                        submission.retry_timer.stop();
                     }
                     Action::Send(upstream) => {
+                        submission.retry_timer.on_send(now);
                         self.sessions.send(routes, upstream, submission, (sequence, index));
                     }
                     Action::Hold => {
-                        let since = *submission.held_since.get_or_insert(now);
+                        let since = submission.retry_timer.start(now);
                         match routes.timeout_error(part.shard, since, now) {
                             Some(error) => part.complete(Err(error).into()),
                             None => pass.held.add(part),

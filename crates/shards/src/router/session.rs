@@ -39,8 +39,8 @@ pub(super) struct RoutedSession {
     /// router has taken that session over, and on a front thread.
     direct: Option<Box<dyn ScopedSession>>,
     /// A copy of the outstanding blocking command while the cluster is unsharded, so that the
-    /// router can retry the command after the first split. Other commands need no copy, because
-    /// they complete long before a split that is not even planned yet.
+    /// router can retry the command after the first split. The root group hands other commands
+    /// [back](super::adoption).
     blocking: Option<Box<SavedRequest>>,
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,

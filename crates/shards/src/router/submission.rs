@@ -10,11 +10,11 @@ use quorate_api::scope::{
 };
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
-use quorate_env::Mono;
 
 use super::blocked::Blocked;
 use super::layout::{Layout, NewNamespace};
 use super::part::{Part, PartScope, Side, State};
+use super::retry_timer::RetryTimer;
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::scatter_gather::{Merger, ScatterGather};
@@ -189,8 +189,7 @@ pub(super) struct Submission {
     /// The request modifies users, functions or settings, which every shard must then copy from the
     /// root group.
     pub(super) changes_shared_state: bool,
-    /// When the request began to wait for a member that accepts it. The timeout counts from here.
-    pub(super) held_since: Option<Mono>,
+    pub(super) retry_timer: RetryTimer,
     /// The SHA-1 hashes of the scripts whose bodies the router has attached to this request, by
     /// rewriting `EVALSHA` to `EVAL`.
     pub(super) attached_scripts: Vec<Sha>,
@@ -218,7 +217,7 @@ impl Submission {
             parts,
             kind,
             changes_shared_state,
-            held_since: None,
+            retry_timer: RetryTimer::default(),
             attached_scripts: Vec::new(),
         }
     }
@@ -233,7 +232,7 @@ impl Submission {
             parts,
             kind: Kind::Read,
             changes_shared_state: false,
-            held_since: None,
+            retry_timer: RetryTimer::default(),
             attached_scripts,
         }
     }

@@ -9,11 +9,12 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use quorate_api::limits::BUFFER_POOL_BYTES_MIN;
 use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
-use quorate_api::{Error, OwnedArgs};
+use quorate_api::{Call, Error, OwnedArgs};
 
 use super::client::Client;
 use super::exchange::{BoxedRequest, SessionId};
 use super::routes::{Routes, UpstreamId};
+use super::saved_request::Work;
 use super::shared::Shared;
 
 /// A client's `CLIENT TRACKING` settings, which the router replays to each member that it connects
@@ -49,6 +50,25 @@ impl Client {
         if !tracking.hears_own_writes {
             self.sessions.send_control(routes, upstream, BoxedRequest::HearOwnWrites(false));
         }
+    }
+
+    /// Returns the keys that the client may cache after `work`, for a request whose tracked keys
+    /// the router has not saved. At worst, a superfluous key causes a superfluous invalidation.
+    pub(super) fn keys_to_track(&self, work: &Work) -> Option<Box<OwnedArgs>> {
+        if !self.tracking.as_ref()?.prefixes.is_empty() {
+            return None;
+        }
+        let calls: Vec<Call<'_>> = match work {
+            Work::Command(command) => vec![command.as_call()],
+            Work::Transaction(all) => all.calls.iter().map(|call| call.as_call()).collect(),
+        };
+        let mut keys = Vec::new();
+        for Call { spec, args, .. } in calls {
+            if spec.asked_for(args).is_read() {
+                keys.extend(spec.key_positions(args).map(|at| args.at(at)));
+            }
+        }
+        (!keys.is_empty()).then(|| Box::new(OwnedArgs::new(keys)))
     }
 
     /// Invalidates `keys` in the client's cache, or the whole cache if `keys` is `None`.

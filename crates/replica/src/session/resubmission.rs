@@ -1,0 +1,162 @@
+//! Keeps the held commands that a cluster's first split may overtake.
+//!
+//! The router retries a command that a split has rejected, but has no copy of the commands that
+//! were submitted before the router started. Such a command can be held for seconds, because it
+//! waits for admission and the steps of a split do not. If it is released after the first split was
+//! planned, the session therefore keeps its encoding until the router has collected the answer.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_api::audit::Sender;
+use quorate_api::scope::{Request, Resubmission};
+use quorate_api::{Consistency, Idempotency, OwnedCall, Transaction};
+
+use super::{CommandKind, Pipeline, Waiter};
+use crate::entry::{Command, Part, Parts};
+
+/// The kept commands of one session, by number.
+#[derive(Debug, Default)]
+pub(super) struct Kept(BTreeMap<u64, KeptCommand>);
+
+#[derive(Debug)]
+struct KeptCommand {
+    kind: CommandKind,
+    part: Vec<u8>,
+    sender: Option<Rc<Sender>>,
+}
+
+impl Kept {
+    fn forget_before(&mut self, number: u64) {
+        while self.0.first_key_value().is_some_and(|(first, _)| *first < number) {
+            self.0.pop_first();
+        }
+    }
+}
+
+impl Waiter {
+    /// Keeps `part`, which encodes this command, unless the router has sent the command with a
+    /// scope and so has its own copy.
+    #[cold]
+    pub(crate) fn keep_for_resubmission(&self, part: &[u8]) {
+        if has_scope(part) {
+            return;
+        }
+        let command = KeptCommand { kind: self.kind, part: part.to_vec(), sender: self.sender() };
+        let state = &mut *self.pipeline.0.borrow_mut();
+        state.kept.forget_before(state.base);
+        state.kept.0.insert(self.number, command);
+    }
+}
+
+impl Pipeline {
+    /// Implements [`quorate_api::scope::ScopedSession::take_resubmission`].
+    pub fn take_resubmission(&self) -> Option<Resubmission> {
+        let state = &mut *self.0.borrow_mut();
+        let answered = state.base.checked_sub(1)?;
+        state.kept.forget_before(answered);
+        let command = state.kept.0.remove(&answered)?;
+        Some(command.decode().expect("this node has encoded the command"))
+    }
+}
+
+fn has_scope(part: &[u8]) -> bool {
+    let mut parts = Parts::bare(part, Vec::new());
+    while let Ok(Some(Part::Once { .. })) = parts.next() {}
+    parts.conditions().scope.is_some()
+}
+
+impl KeptCommand {
+    fn decode(self) -> Option<Resubmission> {
+        let mut parts = Parts::bare(&self.part, Vec::new());
+        let mut part = parts.next().ok()??;
+        let mut idempotency = None;
+        if let Part::Once { client, sequence, .. } = part {
+            let client = Bytes::copy_from_slice(parts.client(client));
+            idempotency = Some(Idempotency { client, sequence });
+            part = parts.next().ok()??;
+        }
+        let to_call = |command: &Command| OwnedCall {
+            spec: command.spec,
+            db: command.db,
+            args: parts.args(command).into(),
+            consistency: Consistency::Configured,
+            idempotency: None,
+        };
+        let request = match part {
+            Part::Command(command) => {
+                Request::Command(OwnedCall { idempotency, ..to_call(&command) })
+            }
+            Part::Transaction { watches, commands } => {
+                let calls = commands.iter().map(to_call).collect();
+                Request::Transaction(Transaction { watches, calls, idempotency })
+            }
+            _ => return None,
+        };
+        let consistency = match self.kind {
+            CommandKind::Read(consistency, _) => Some(consistency),
+            CommandKind::Write | CommandKind::Staged => None,
+        };
+        Some(Resubmission {
+            request,
+            consistency,
+            acl_version: parts.conditions().acl_version,
+            sender: self.sender.as_deref().cloned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use quorate_api::acl::AclVersion;
+    use quorate_api::scope::FullScope;
+    use quorate_api::{Error, Watch};
+
+    use super::*;
+    use crate::entry::{self, Conditions};
+    use crate::session::Turn;
+
+    const ACL_VERSION: AclVersion = AclVersion(7);
+
+    /// Keeps and rejects a write with an idempotency key, and returns what the router would get.
+    fn rejected(scope: Option<FullScope>, put: impl FnOnce(&mut Vec<u8>)) -> Option<Resubmission> {
+        let mut part = Vec::new();
+        entry::put_once(&mut part, b"client", 5, 0);
+        Conditions { acl_version: ACL_VERSION, scope }.put(&mut part);
+        put(&mut part);
+        let pipeline = Pipeline::default();
+        let Turn::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("it is held") };
+        waiter.keep_for_resubmission(&part);
+        waiter.answer(Err(Error::moved()), 0);
+        assert!(pipeline.take_resubmission().is_none(), "the answer is not collected yet");
+        assert!(pipeline.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
+        pipeline.take_resubmission()
+    }
+
+    #[test]
+    fn a_kept_transaction_returns_with_its_watches_permissions_and_idempotency_key() {
+        let transaction = Transaction {
+            watches: vec![Watch { db: 3, key: "k".into(), revision: 8, seen: 9 }],
+            calls: vec![OwnedCall { db: 3, ..OwnedCall::new(["SET", "k", "v"]).unwrap() }],
+            idempotency: None,
+        };
+        let kept = rejected(None, |out| entry::put_transaction(out, &transaction)).unwrap();
+        assert_eq!(kept.acl_version, ACL_VERSION);
+        let Request::Transaction(decoded) = kept.request else { panic!("{kept:?}") };
+        assert_eq!(decoded.idempotency, Some(Idempotency { client: "client".into(), sequence: 5 }));
+        assert_eq!(decoded.watches, transaction.watches);
+        let [call] = &decoded.calls[..] else { panic!("{decoded:?}") };
+        assert_eq!((call.db, call.args.as_args().at(2)), (3, &b"v"[..]));
+    }
+
+    #[test]
+    fn a_command_with_a_scope_is_not_kept() {
+        let call = OwnedCall::new(["SET", "k", "v"]).unwrap();
+        let put = |out: &mut Vec<u8>| entry::put_command(out, &call.as_call());
+        assert!(rejected(None, put).is_some());
+        assert!(rejected(Some(FullScope::ROOT), put).is_none());
+    }
+}

@@ -1,0 +1,74 @@
+//! Takes over a session that a client opened before the router started, including the session's
+//! outstanding requests.
+//!
+//! An unsharded node does not copy requests, because most clusters are never split. If the first
+//! split overtakes such a request, the root group hands the request back, and the router retries it
+//! like any other.
+
+use std::rc::Rc;
+
+use quorate_api::scope::{Request, Resubmission, ScopedSession};
+use quorate_api::shards::ShardId;
+use quorate_api::{Answer, Error};
+
+use super::client::Client;
+use super::exchange::Caller;
+use super::part::State;
+use super::routes::{ROOT_UPSTREAM, Routes};
+use super::saved_request::{SavedRequest, Work};
+use super::submission::Submission;
+
+impl Client {
+    /// Takes over the client's session on the root group. `blocking` is a copy of the session's
+    /// last outstanding request, if that request is a blocking command.
+    pub(super) fn adopt(
+        &mut self,
+        mut root: Box<dyn ScopedSession>,
+        mut blocking: Option<SavedRequest>,
+    ) {
+        assert!(self.sessions.root.is_none(), "the router takes over a session only once");
+        assert!(self.queue.is_empty(), "no request is routed before the session is taken over");
+        for remaining in (0..root.outstanding()).rev() {
+            let mut submission = Submission::without_request(State::Sent(ROOT_UPSTREAM));
+            if remaining == 0
+                && let Some(saved) = blocking.take()
+            {
+                submission = Submission::new(saved, submission.parts);
+            }
+            let part_id = (self.first_sequence + self.queue.len() as u64, 0);
+            self.sessions.find_or_insert(ROOT_UPSTREAM, ShardId::ROOT).sent.push_back(part_id);
+            self.queue.push_back(submission);
+        }
+        // Wake the front-end task so that it polls again and registers its waker with the router.
+        // Otherwise responses from shards would not wake the task.
+        root.wake();
+        self.sessions.root = Some(root);
+    }
+
+    /// Makes the submission `sequence` retryable if the root group has rejected it with `answer`,
+    /// and the router has no copy of the request.
+    pub(super) fn restore_request(&mut self, routes: &mut Routes, sequence: u64, answer: &Answer) {
+        let Some(kept) = self.sessions.root.as_mut().and_then(|it| it.take_resubmission()) else {
+            return;
+        };
+        let position = usize::try_from(sequence - self.first_sequence).unwrap_or(usize::MAX);
+        let has_copy = self.queue.get(position).is_none_or(|it| it.saved.is_some());
+        if has_copy || !answer.as_ref().is_err_and(Error::is_moved) {
+            return;
+        }
+        let Resubmission { request, consistency, acl_version, sender } = kept;
+        let work = match request {
+            // The remaining timeout of a blocking command is unknown here.
+            Request::Command(call) if call.spec.may_wait(call.args.as_args()) => return,
+            Request::Command(call) => routes.buffer_pool.save(&call.as_call()),
+            Request::Transaction(transaction) => Work::Transaction(Box::new(transaction)),
+        };
+        let caller = Rc::new(Caller { consistency, acl_version: Some(acl_version), sender });
+        let tracked = self.keys_to_track(&work);
+        let saved = SavedRequest { work, caller, tracked, blocked: None };
+        let parts = Submission::without_request(State::Sent(ROOT_UPSTREAM)).parts;
+        if let Some(submission) = self.queue.get_mut(position) {
+            *submission = Submission::new(saved, parts);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Measures how long the router has tried to find a member that accepts a request.
+
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+/// One attempt counts as at most the timeout divided by this number. A request can wait for
+/// admission on a busy member for much longer than the timeout, and must survive another split
+/// after that. Attempts still count for something, so that their number is bounded.
+const SLOW_ATTEMPTS_MAX: u32 = 16;
+
+/// The default timer is stopped.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RetryTimer {
+    since: Option<Mono>,
+    /// When the request was last sent, if it has not been rejected since.
+    sent_at: Option<Mono>,
+}
+
+impl RetryTimer {
+    /// Starts the timer unless it is running, and returns the time from which the timeout counts.
+    pub(super) fn start(&mut self, now: Mono) -> Mono {
+        *self.since.get_or_insert(now)
+    }
+
+    pub(super) fn stop(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Records that a held request was sent.
+    pub(super) fn on_send(&mut self, now: Mono) {
+        self.sent_at = self.since.and(Some(now));
+    }
+
+    /// Records a rejection, and returns whether the request may be retried.
+    pub(super) fn on_rejection(&mut self, now: Mono, timeout: Duration) -> bool {
+        let in_flight = self.sent_at.take().map_or(Duration::ZERO, |at| now.since(at));
+        let since = self.start(now) + in_flight.saturating_sub(timeout / SLOW_ATTEMPTS_MAX);
+        self.since = Some(since);
+        now.since(since) < timeout
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(16);
+
+    /// Returns how often a request is retried if each attempt takes `seconds`.
+    fn retries(seconds: f64) -> usize {
+        let mut timer = RetryTimer::default();
+        let mut now = Mono::default();
+        let mut count = 0;
+        while timer.on_rejection(now, TIMEOUT) {
+            timer.on_send(now);
+            now = now + Duration::from_secs_f64(seconds);
+            count += 1;
+        }
+        count
+    }
+
+    #[test]
+    fn a_request_that_waits_long_on_each_member_is_retried_a_bounded_number_of_times() {
+        assert_eq!([0.25, 1.0, 100.0].map(retries), [64, 16, 16]);
+    }
+}
