@@ -32,6 +32,10 @@ use crate::session::Pipeline;
 
 /// A turn admits a session's writes until their cost reaches this amount.
 const TURN_COST: u64 = 16 * 1024;
+/// The number of entries into which a full window is divided if the local disk keeps up. A follower
+/// stores an entry only when all of it has arrived, so a window that travels as one entry would
+/// leave the network idle for a whole round trip.
+const ENTRIES_PER_WINDOW: u64 = 4;
 
 /// An ACL user whose sessions use this replica.
 #[derive(Debug)]
@@ -120,10 +124,17 @@ impl Replica {
     #[inline(never)]
     fn give_turns(&mut self) {
         let now = self.now();
+        let entry_cost = self.admission.window.size.get() / ENTRIES_PER_WINDOW;
+        // If writes are waiting for the local disk, more entries would only cost more syncs.
+        let disk_keeps_up = (self.writes.unsent_bytes() as u64) < entry_cost / 2;
+        let mut entry_end = disk_keeps_up.then(|| self.admission.window.admitted() + entry_cost);
         while self.admission.window.has_space()
             && let Some((flow, pipeline)) = self.admission.turns.begin(now)
         {
             let before = self.admission.window.admitted();
+            if entry_end.take_if(|end| before >= *end).is_some() {
+                self.writes.close_only_batch();
+            }
             pipeline.set_credit(TURN_COST);
             self.release_writes(&pipeline);
             pipeline.set_credit(0);

@@ -42,6 +42,8 @@ pub(crate) struct Batch {
     sent_as: u64,
     /// The length of `parts`, if [`Taken::encode_for_good`] has moved that buffer into the entry.
     moved_bytes: usize,
+    /// The batch takes no more commands, although it is not full.
+    is_closed: bool,
 }
 
 impl Batch {
@@ -324,6 +326,7 @@ impl Batch {
     fn is_complete(&self) -> bool {
         let placed_bytes = self.placed.as_ref().map_or(0, |placed| placed.bytes());
         self.sent_as != 0
+            || self.is_closed
             || self.parts.len() + placed_bytes >= ENTRY_BYTES_TARGET
             || self.cold_keys >= COLD_KEYS_MAX
             || self.work.scripts >= SCRIPTS_MAX

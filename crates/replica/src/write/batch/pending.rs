@@ -154,6 +154,21 @@ impl Writes {
         self.open.len() > 1
     }
 
+    /// Returns the size of the writes that are neither proposed nor forwarded.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.open.iter().map(|batch| batch.parts.len()).sum()
+    }
+
+    /// Makes later writes go into a new batch, unless several batches are waiting already.
+    pub(crate) fn close_only_batch(&mut self) {
+        if !self.is_sealed()
+            && let Some(batch) = self.open.front_mut()
+        {
+            // An entry with scripts waits for all earlier entries, so a smaller one gains nothing.
+            batch.is_closed = batch.work.scripts == 0;
+        }
+    }
+
     /// Adds one part of `commands` commands. It reads the clock only when it opens a batch, because
     /// that is expensive on this path.
     pub(crate) fn push(
