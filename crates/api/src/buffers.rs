@@ -15,6 +15,7 @@
 //!    resort, [`Pool::check_reply`] rejects a read whose account is above its share.
 
 mod account;
+mod grant_order;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -141,6 +142,21 @@ impl Pool {
     /// Returns the usage above which [`Pool::check_reply`] rejects reads.
     pub fn ceiling(&self) -> usize {
         (self.limit() + BUFFER_POOL_BYTES_MIN).max(UNREAD_BYTES_MAX)
+    }
+
+    /// Records that a client has given up waiting for its replies. For the next second, the newest
+    /// requests for memory get part of the grants.
+    pub fn record_departure(&self) {
+        self.update(|state| {
+            if state.is_under_pressure() {
+                state.order.on_departure();
+            }
+        });
+    }
+
+    /// Records that a request has received memory only after its client had left.
+    pub fn record_stale_request(&self) {
+        self.update(|state| state.order.on_stale_request());
     }
 
     /// Returns the error for a request whose reply does not fit.

@@ -8,6 +8,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::account::Balance;
+use super::grant_order::GrantOrder;
 use super::unreserved;
 use crate::limits::UNREAD_BYTES_FREE;
 
@@ -58,6 +59,7 @@ pub(super) struct State {
     entries: BTreeMap<u64, Entry>,
     users: BTreeMap<Bytes, UserTotal>,
     queue: BTreeMap<Ticket, Request>,
+    pub(super) order: GrantOrder,
     /// The ticket and the account ID of the charge that overdraws the pool.
     overdraft: Option<(Ticket, u64)>,
     /// The source of account IDs and tickets.
@@ -188,16 +190,17 @@ impl State {
         });
     }
 
-    /// Fulfils the oldest requests, as far as they fit or the overdraft is available.
+    /// Fulfils the next requests, as far as they fit or the overdraft is available.
     pub(super) fn grant(&mut self) {
-        while let Some(first) = self.queue.first_entry() {
-            if self.used + first.get().more > unreserved(self.limit) {
+        while let Some((&ticket, next)) = self.order.next(&self.queue) {
+            if self.used + next.more > unreserved(self.limit) {
                 if self.overdraft.is_some() {
                     return;
                 }
-                self.overdraft = Some((*first.key(), first.get().balance.id.load(Relaxed)));
+                self.overdraft = Some((ticket, next.balance.id.load(Relaxed)));
             }
-            let request = first.remove();
+            let request = self.queue.remove(&ticket).expect("the ticket is in the queue");
+            self.order.on_grant();
             self.fulfil(&request.balance, request.more);
             self.wakers.push(request.waker);
         }
@@ -236,6 +239,7 @@ impl State {
     /// reviews are needed.
     pub(super) fn review(&mut self) -> bool {
         self.is_supervised = self.is_under_pressure();
+        self.order.on_review(self.is_supervised);
         self.largest = 0;
         self.evicted_users.clear();
         self.awaiting_clients = 0;
