@@ -59,6 +59,8 @@ pub(crate) struct Connection {
     is_starved: bool,
     /// The client sends no more.
     is_at_end: bool,
+    /// The last read from the socket has found no data.
+    is_drained: bool,
     departure: Option<Box<Departure>>,
     /// Fires when it is time to check again whether the client reads.
     alarm: Option<Sleep>,
@@ -109,6 +111,7 @@ impl Connection {
             needed: 0,
             is_starved: false,
             is_at_end: false,
+            is_drained: false,
             departure: None,
             alarm: None,
             linger: None,
@@ -178,6 +181,7 @@ impl Connection {
         self.note_progress(sent, before);
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
         if sent && self.is_done() {
+            ready!(self.poll_reset(cx));
             self.server.follow_controls();
             // A client that was dismissed may go on writing, too. A shutdown can't wait for that.
             self.session.replies.has_last_words |=
@@ -258,7 +262,10 @@ impl Connection {
                 return Ok(progress);
             }
             match self.input.poll_read(cx, &mut self.stream) {
-                Poll::Pending => return Ok(progress),
+                Poll::Pending => {
+                    self.is_drained = true;
+                    return Ok(progress);
+                }
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Ready(Ok(0)) => {
                     self.is_at_end = true;
@@ -275,6 +282,7 @@ impl Connection {
                     stats::add(&self.server.counters.bytes_in, count as u64);
                     budget.bytes = budget.bytes.saturating_sub(count);
                     self.is_starved = false;
+                    self.is_drained = false;
                     progress = true;
                 }
             }

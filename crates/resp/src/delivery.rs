@@ -27,7 +27,7 @@ use crate::session::Session;
 /// If a reply takes longer than this, a client that has finished sending counts as disconnected.
 const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a connection waits for the reset that a closed socket sends in response to a byte.
-const RESET_TIMEOUT: Duration = Duration::from_millis(75);
+pub(crate) const RESET_TIMEOUT: Duration = Duration::from_millis(75);
 /// The number of single bytes, which is less than the shortest reply. One byte is not enough,
 /// because a proxy passes a reset on only after its own write has failed.
 const TEST_BYTES: u8 = 4;

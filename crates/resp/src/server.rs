@@ -17,7 +17,7 @@ use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply, Session};
 use quorate_env::Env;
 use tokio::sync::watch;
 
-use crate::atomic::Atomic;
+use crate::atomic::{Atomic, AtomicTime};
 use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
 use crate::denials::Denials;
@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: Atomic<usize>,
     pub(crate) pool: Pool,
+    /// When a client was last found to have given up waiting for its replies.
+    pub(crate) last_departure: AtomicTime,
     pub(crate) worker: Worker,
     /// The number of closed connections whose popped elements are still being returned.
     pub(crate) reclaiming: AtomicUsize,

@@ -1,67 +1,164 @@
 //! Cancels the work of a client that has given up waiting for its replies.
 //!
-//! TCP does not reveal whether a client has closed its socket or, like `nc -N`, only its sending
-//! side. The timing usually does: a client that half-closes does so right after its last command,
-//! whereas a client that times out closes after a silence.
+//! The end of the input does not reveal whether a client has closed its socket or, like `nc -N`,
+//! only its sending side. A client that closes after a silence has timed out. Any other client may
+//! still be reading, so its commands run. Only the reply settles the question, because a closed
+//! socket responds with a reset. That is too late for this client, but it shows that clients are
+//! timing out. While they do, the writes of doubtful clients are cancelled too.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use quorate_env::Mono;
 use quorate_env::clock::Sleep;
+use quorate_env::peer::PeerState;
 
 use super::{Budget, Connection, TURN_BYTES_MAX, TURN_COMMANDS_MAX};
+use crate::delivery::RESET_TIMEOUT;
 use crate::session::Replying;
 
 /// A client has given up if it closes this long after its last command or reply.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
-/// How long the writes of any other client that has stopped sending wait for their first turn.
-const HALF_CLOSED_WAIT: Duration = Duration::from_secs(1);
+/// How long after a departure a node assumes that other clients time out too.
+const STORM_TIME: Duration = Duration::from_secs(1);
+/// How long the writes of a doubtful client wait for their first turn during that time.
+const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// A client has stopped sending while some of its commands were unanswered.
 pub(super) struct Departure {
-    has_given_up: bool,
+    state: State,
+    since: Mono,
     /// The number of answers that the connection had taken by then.
     taken: u64,
+    /// The connection had waited for memory, so the input may have ended long before.
+    was_queued: bool,
     timer: Sleep,
+}
+
+/// | from | event | to |
+/// | --- | --- | --- |
+/// | `Doubtful` | clients are timing out, and this client has waited long enough | `Withdrawn` |
+/// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The client has closed after a silence, and its writes are withdrawn.
+    GaveUp,
+    /// The client may still be reading.
+    Doubtful,
+    /// The client may still be reading, but its writes are withdrawn.
+    Withdrawn,
+    AwaitingReset,
 }
 
 impl Connection {
     #[cold]
     pub(super) fn on_end_of_input(&mut self, budget: &Budget) {
-        let session = &mut self.session;
+        let session = &self.session;
+        let was_queued = session.replies.buffers.was_queued();
+        if was_queued {
+            self.report_late_input();
+        }
         // After CLIENT REPLY OFF, a client has no reason to wait, and would not see an error.
         if session.replies.all_answered() || session.replying == Replying::Off {
             return;
         }
-        let clock = &self.server.env.clock;
-        let is_active = budget.commands < TURN_COMMANDS_MAX || budget.bytes < TURN_BYTES_MAX;
-        let was_silent =
-            !is_active && clock.now().since(session.profile.last_active()) >= SILENCE_MIN;
-        // A connection cannot observe the silence while it waits for memory.
-        let has_given_up = was_silent || session.replies.buffers.was_queued();
-        if has_given_up {
-            session.node.withdraw();
+        // A blocked client waits for another client, not for a busy node.
+        if session.node.is_waiting() {
+            return;
         }
-        let timer = clock.sleep(if has_given_up { SILENCE_MIN } else { HALF_CLOSED_WAIT });
+        let now = self.server.env.clock.now();
+        let is_active = budget.commands < TURN_COMMANDS_MAX || budget.bytes < TURN_BYTES_MAX;
+        let silence = now.since(session.profile.last_active());
         let taken = session.replies.taken;
-        self.departure = Some(Box::new(Departure { has_given_up, taken, timer }));
+        let state = if self.is_drained && !is_active && silence >= SILENCE_MIN {
+            self.record_departure();
+            State::GaveUp
+        } else if was_queued && self.are_clients_timing_out() {
+            State::Withdrawn
+        } else {
+            State::Doubtful
+        };
+        if state != State::Doubtful {
+            self.session.node.withdraw();
+        }
+        let timer = self.server.env.clock.sleep(SILENCE_MIN);
+        self.departure = Some(Box::new(Departure { state, since: now, taken, was_queued, timer }));
+    }
+
+    /// Tells the pool whether this connection has received its memory too late.
+    fn report_late_input(&self) {
+        let is_truncated = self.is_starved && !self.input.unread().is_empty();
+        if is_truncated {
+            self.record_departure();
+        }
+        if !self.is_drained && self.are_clients_timing_out() {
+            self.server.shared.pool.record_stale_request();
+        }
+    }
+
+    fn record_departure(&self) {
+        self.server.shared.last_departure.set(Some(self.server.env.clock.now()));
+        self.server.shared.pool.record_departure();
+    }
+
+    fn are_clients_timing_out(&self) -> bool {
+        let last = self.server.shared.last_departure.get();
+        last.is_some_and(|at| self.server.env.clock.now().since(at) < STORM_TIME)
     }
 
     /// Returns `Ready` if the connection should close, which stops its long read.
     #[inline]
     pub(super) fn poll_departure(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.departure.is_none() { Poll::Pending } else { self.poll_verdict(cx) }
+    }
+
+    #[cold]
+    fn poll_verdict(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let is_storm = self.are_clients_timing_out();
+        let clock = &self.server.env.clock;
         let Some(departure) = &mut self.departure else { return Poll::Pending };
-        ready!(departure.timer.as_mut().poll(cx));
-        let Departure { has_given_up, taken, .. } = **departure;
-        self.departure = None;
-        // A reply that was written since then would have revealed a closed socket.
-        if taken == self.session.replies.taken {
-            if !self.session.replies.awaits_long_read() {
+        // A closed socket resets the connection after a reply, and the next write then fails.
+        while departure.taken == self.session.replies.taken {
+            ready!(departure.timer.as_mut().poll(cx));
+            departure.timer = clock.sleep(SILENCE_MIN);
+            if self.session.replies.awaits_long_read() {
+                if departure.state == State::GaveUp {
+                    return Poll::Ready(());
+                }
+                continue;
+            }
+            let has_waited =
+                departure.was_queued || clock.now().since(departure.since) >= DOUBTFUL_WAIT;
+            if departure.state == State::Doubtful && is_storm && has_waited {
+                departure.state = State::Withdrawn;
+            }
+            // Repeat a withdrawal, because the node ignores it while no other client waits.
+            if departure.state != State::Doubtful {
                 self.session.node.withdraw();
-            } else if has_given_up {
-                return Poll::Ready(());
             }
         }
         Poll::Pending
+    }
+
+    /// After the last reply, finds out whether a doubtful client that had to wait was still there.
+    /// This must precede the shutdown of the socket, which would look like a reset.
+    pub(super) fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
+        let clock = &self.server.env.clock;
+        let was_late = departure.was_queued || clock.now().since(departure.since) >= SILENCE_MIN;
+        if matches!(departure.state, State::Doubtful | State::Withdrawn) && was_late {
+            departure.state = State::AwaitingReset;
+            departure.timer = clock.sleep(RESET_TIMEOUT);
+        }
+        if departure.state == State::AwaitingReset {
+            if self.stream.peer_state() != PeerState::Reset {
+                ready!(departure.timer.as_mut().poll(cx));
+            }
+            if self.stream.peer_state() == PeerState::Reset {
+                self.record_departure();
+            }
+        }
+        self.departure = None;
+        Poll::Ready(())
     }
 }
