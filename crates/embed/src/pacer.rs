@@ -8,6 +8,10 @@
 //! The executor does not expose the length of its run queue. To estimate the length, the pacer
 //! periodically spawns a probe task, and counts how many connection tasks are polled before the
 //! probe runs.
+//!
+//! A few hundred connections can also take that long, if each receives a large request. While the
+//! buffer pool holds such requests, the pacer therefore also limits the time between two turns of
+//! the probe. Connections whose recent turns were slow are parked first.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,7 +21,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use quorate_env::Tasks;
+use quorate_api::buffers::Pool;
+use quorate_env::{Clock, Tasks};
 
 /// After this many turns the queue is measured.
 const MEASURE_TURNS: usize = 128;
@@ -25,21 +30,36 @@ const MEASURE_TURNS: usize = 128;
 const FREE_TURNS: usize = MEASURE_TURNS + 256;
 /// This many waiting connections are woken at a time.
 const BATCH: usize = 128;
+/// A connection that was parked because of the time counts as this many connections of a batch.
+const SLOW_WEIGHT: usize = BATCH / 4;
+/// Turns are timed only while the pool holds this much, because reading the clock is expensive.
+const TIMED_POOL_BYTES: usize = 4 * 1024 * 1024;
+/// A connection is slow while its recent turns have taken this long.
+const SLOW_TURN_US: u64 = 200;
+/// The time for timed turns after which slow connections wait for the measuring task.
+const SLOW_BUDGET_US: u64 = 5_000;
+/// The time for timed turns after which all connections wait for the measuring task.
+const TOTAL_BUDGET_US: u64 = 20_000;
 
 pub(crate) struct Pacer {
     tasks: Arc<dyn Tasks>,
+    clock: Arc<dyn Clock>,
+    pool: Pool,
     /// Turns since the last measuring task has ended.
     turns: Cell<usize>,
-    /// At most one waker for each connection.
-    waiting: RefCell<VecDeque<Waker>>,
+    /// The duration of the timed turns since the measuring task has last run.
+    spent_us: Cell<u64>,
+    is_measuring: Cell<bool>,
+    /// At most one waker for each connection, with the connection's weight in a batch.
+    waiting: RefCell<VecDeque<(Waker, usize)>>,
     /// The ticket of the first one that waits. Lower tickets have been woken.
     first_ticket: Cell<u64>,
 }
 
 impl Pacer {
-    pub(crate) fn new(tasks: Arc<dyn Tasks>) -> Rc<Self> {
-        let (turns, waiting, first_ticket) = Default::default();
-        Rc::new(Self { tasks, turns, waiting, first_ticket })
+    pub(crate) fn new(tasks: Arc<dyn Tasks>, clock: Arc<dyn Clock>, pool: Pool) -> Rc<Self> {
+        let (turns, spent_us, is_measuring, waiting, first_ticket) = Default::default();
+        Rc::new(Self { tasks, clock, pool, turns, spent_us, is_measuring, waiting, first_ticket })
     }
 
     /// Runs `future`, which serves clients. It is borrowed, because a copy would double the memory
@@ -49,42 +69,92 @@ impl Pacer {
         mut future: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
         let mut ticket = None;
+        // The longest recent turn, halved with each later turn. A new connection counts as slow.
+        let mut recent_us = SLOW_BUDGET_US;
         poll_fn(move |cx| {
             ticket = match ticket {
-                None => self.admit(cx.waker()),
+                None => self.admit(cx.waker(), recent_us),
                 Some(held) => (held >= self.first_ticket.get()).then_some(held),
             };
-            if ticket.is_some() { Poll::Pending } else { future.as_mut().poll(cx) }
+            if ticket.is_some() {
+                return Poll::Pending;
+            }
+            recent_us /= 2;
+            if self.pool.used() < TIMED_POOL_BYTES {
+                return future.as_mut().poll(cx);
+            }
+            let began = self.clock.now();
+            let result = future.as_mut().poll(cx);
+            let took = self.clock.now().since(began);
+            let took_us = u32::try_from(took.as_micros()).unwrap_or(u32::MAX).into();
+            recent_us = recent_us.max(took_us);
+            self.spend(took_us);
+            result
         })
     }
 
-    /// Counts a turn. Returns a ticket if it has to wait.
+    /// Counts a turn of a connection whose recent turns took `recent_us`. Returns a ticket if the
+    /// turn has to wait.
     #[inline]
-    fn admit(self: &Rc<Self>, waker: &Waker) -> Option<u64> {
+    fn admit(self: &Rc<Self>, waker: &Waker, recent_us: u64) -> Option<u64> {
+        let spent_us = self.spent_us.get();
+        if spent_us >= SLOW_BUDGET_US && (recent_us >= SLOW_TURN_US || spent_us >= TOTAL_BUDGET_US)
+        {
+            return Some(self.park(waker, SLOW_WEIGHT));
+        }
         let turns = self.turns.get();
         if turns == FREE_TURNS {
-            let mut waiting = self.waiting.borrow_mut();
-            let ticket = self.first_ticket.get() + waiting.len() as u64;
-            waiting.push_back(waker.clone());
-            return Some(ticket);
+            return Some(self.park(waker, 1));
         }
         self.turns.set(turns + 1);
         if turns == MEASURE_TURNS {
-            let pacer = Rc::clone(self);
-            self.tasks.spawn(Box::pin(poll_fn(move |cx| pacer.poll_release(cx))));
+            self.measure();
         }
         None
     }
 
+    fn spend(self: &Rc<Self>, us: u64) {
+        self.spent_us.update(|spent_us| spent_us + us);
+        if self.spent_us.get() >= SLOW_BUDGET_US {
+            self.measure();
+        }
+    }
+
+    fn park(&self, waker: &Waker, weight: usize) -> u64 {
+        let mut waiting = self.waiting.borrow_mut();
+        let ticket = self.first_ticket.get() + waiting.len() as u64;
+        waiting.push_back((waker.clone(), weight));
+        ticket
+    }
+
+    /// Starts the measuring task, unless it is running.
+    fn measure(self: &Rc<Self>) {
+        if !self.is_measuring.replace(true) {
+            let pacer = Rc::clone(self);
+            self.tasks.spawn(Box::pin(poll_fn(move |cx| pacer.poll_release(cx))));
+        }
+    }
+
     /// The measuring task. It wakes one batch in each of its turns, and ends when nobody waits.
     fn poll_release(&self, cx: &Context<'_>) -> Poll<()> {
+        self.spent_us.set(0);
         let mut waiting = self.waiting.borrow_mut();
-        let count = waiting.len().min(BATCH);
-        self.first_ticket.set(self.first_ticket.get() + count as u64);
-        waiting.drain(..count).for_each(Waker::wake);
+        let mut batch = 0;
+        while batch < BATCH
+            && let Some((waker, weight)) = waiting.pop_front()
+        {
+            batch += weight;
+            self.first_ticket.update(|ticket| ticket + 1);
+            waker.wake();
+        }
         if waiting.is_empty() {
             self.turns.set(0);
+            self.is_measuring.set(false);
             return Poll::Ready(());
+        }
+        // If only slow connections wait, the count must not park all others behind them.
+        if self.turns.get() < FREE_TURNS {
+            self.turns.set(0);
         }
         self.tasks.wake_later(cx.waker());
         Poll::Pending
@@ -94,7 +164,11 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    use std::time::Duration;
 
+    use quorate_env::Mono;
+    use quorate_env::clock::Sleep;
     use quorate_env::real::{Executor, env};
     use quorate_env::tasks::yield_now;
     use tokio::sync::oneshot;
@@ -106,7 +180,8 @@ mod tests {
     fn run(clients: usize, turns: usize) -> (usize, u64) {
         Executor::new().unwrap().run(async {
             let tasks = env().tasks;
-            let (pacer, done) = (Pacer::new(Arc::clone(&tasks)), Rc::new(Cell::new(0)));
+            let pacer = Pacer::new(Arc::clone(&tasks), env().clock, Pool::default());
+            let done = Rc::new(Cell::new(0));
             for _ in 0..clients {
                 let (pacer, done) = (Rc::clone(&pacer), Rc::clone(&done));
                 let work = async move {
@@ -134,6 +209,59 @@ mod tests {
     fn a_link_never_waits_behind_thousands_of_clients() {
         let (longest, _) = run(10_000, 3);
         assert!(longest <= 2 * FREE_TURNS, "{longest}");
+    }
+
+    /// A clock that only the test advances, in milliseconds.
+    #[derive(Default)]
+    struct ManualClock(AtomicU64);
+
+    impl Clock for ManualClock {
+        fn now(&self) -> Mono {
+            Mono(Duration::from_millis(self.wall_ms()))
+        }
+        fn wall_ms(&self) -> u64 {
+            self.0.load(Relaxed)
+        }
+        fn sleep_until(&self, _: Mono) -> Sleep {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[test]
+    fn a_light_client_never_waits_behind_hundreds_of_large_requests() {
+        const CLIENTS: u64 = 200;
+        const TURN_MS: u64 = 2;
+        let longest_ms = Executor::new().unwrap().run(async {
+            let (tasks, pool) = (env().tasks, Pool::default());
+            let clock = Arc::new(ManualClock::default());
+            let pacer =
+                Pacer::new(Arc::clone(&tasks), Arc::<ManualClock>::clone(&clock), pool.clone());
+            let _requests = pool.account().charge(TIMED_POOL_BYTES);
+            let (result, longest_ms) = oneshot::channel();
+            let (light_pacer, spawner) = (Rc::clone(&pacer), Arc::clone(&tasks));
+            let light = async move {
+                for _ in 0..10 {
+                    yield_now().await;
+                }
+                for _ in 0..CLIENTS {
+                    let (pacer, clock) = (Rc::clone(&pacer), Arc::clone(&clock));
+                    let work = async move { clock.0.fetch_add(TURN_MS, Relaxed) };
+                    spawner.spawn(Box::pin(async move {
+                        pacer.pace(pin!(work)).await;
+                    }));
+                }
+                let (mut seen, mut longest) = (0, 0);
+                while seen < CLIENTS * TURN_MS {
+                    yield_now().await;
+                    longest = longest.max(clock.wall_ms() - seen);
+                    seen = clock.wall_ms();
+                }
+                result.send(longest).unwrap();
+            };
+            tasks.spawn(Box::pin(async move { light_pacer.pace(pin!(light)).await }));
+            longest_ms.await.unwrap()
+        });
+        assert!(longest_ms <= TOTAL_BUDGET_US / 1000, "{longest_ms} ms");
     }
 
     #[test]

@@ -372,7 +372,7 @@ impl Server {
             http_open: Rc::default(),
             keep_alive,
             capacity,
-            pacer: Pacer::new(Arc::clone(&env.tasks)),
+            pacer: Pacer::new(Arc::clone(&env.tasks), Arc::clone(&env.clock), node.buffers.clone()),
             io_threads: io_threads.into(),
             audit: audit.clone(),
             is_for_probes: false,
