@@ -1,6 +1,7 @@
 //! Tests the library's API against real nodes, each of which runs on its own thread in the test
 //! process.
 
+mod bulk;
 mod calls;
 mod changes;
 mod channels;
