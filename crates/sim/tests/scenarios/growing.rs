@@ -32,7 +32,11 @@ const STEP: Duration = Duration::from_millis(20);
 const MIB: u64 = 1 << 20;
 
 /// Three machines with so many shards, and hosts for three more.
-fn three(seed: u64, shards: u16, adjust: impl Fn(&NodeSpec, &mut Config) + 'static) -> Sim {
+pub(crate) fn three(
+    seed: u64,
+    shards: u16,
+    adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
+) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         if config.sharding == Sharding::Unsupported {
             config.sharding = Sharding::None;
@@ -215,7 +219,7 @@ impl Load {
     }
 }
 
-fn layout(sim: &Sim) -> Layout {
+pub(crate) fn layout(sim: &Sim) -> Layout {
     sim.leader().and_then(|it| sim.node(it).layout()).as_deref().cloned().unwrap_or_default()
 }
 

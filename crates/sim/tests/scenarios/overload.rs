@@ -3,13 +3,20 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
+use quorate_api::buffers::Charge;
+use quorate_api::placement::Move;
 use quorate_api::versioned::first;
 use quorate_engine::EngineKind;
+use quorate_node::Config;
 use quorate_sim::resp::Frame;
+use tokio::io::AsyncWriteExt as _;
 
 use crate::deliveries::start;
+use crate::growing::{layout, three};
+use crate::healing::{join, order};
 use crate::queues::Connection;
 use crate::random::check_seeds;
 use crate::sim::{Sim, ok};
@@ -24,15 +31,21 @@ const BYTES_PER_SECOND: u64 = 5_000_000;
 type Replies = Rc<RefCell<Vec<Option<Frame>>>>;
 
 fn cluster(seed: u64, engine: EngineKind, shards: u16) -> Sim {
-    let mut sim = Sim::of_three(seed, engine, shards, |_, config| {
-        config.segment_bytes = 4 << 20;
-        config.snapshot_log_bytes = 1 << 30;
-    });
+    let mut sim = Sim::of_three(seed, engine, shards, |_, config| make_log_large(config));
     sim.look_at("k");
+    limit_bandwidth(&sim);
+    sim
+}
+
+fn make_log_large(config: &mut Config) {
+    config.segment_bytes = 4 << 20;
+    config.snapshot_log_bytes = 1 << 30;
+}
+
+fn limit_bandwidth(sim: &Sim) {
     for (from, to) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
         sim.world.wire().set_rate(sim.host(from), sim.host(to), Some(BYTES_PER_SECOND));
     }
-    sim
 }
 
 /// Starts one pipeline of `count` rounds. Each round writes a value, increments the counter
@@ -119,6 +132,154 @@ fn a_second_load_gets_half_of_the_writes_although_the_first_load_has_queued_all_
 }
 
 #[test]
+fn a_bulk_load_fills_the_link_to_a_distant_majority() {
+    const ROUNDS: usize = 1000;
+    for hops in [0, 1] {
+        let mut sim = cluster(6, EngineKind::Memory, 0);
+        for (one, two) in [(1, 2), (1, 3), (2, 3)] {
+            sim.world.wire().set_distance(sim.host(one), sim.host(two), SECOND / 50);
+        }
+        let node = (sim.leader().unwrap() + hops - 1) % 3 + 1;
+        let began = sim.world.now();
+        let replies = load(&mut sim, node, "n", ROUNDS);
+        sim.until("the load is done", |_| replies.borrow().len() == 3 * ROUNDS);
+        let link_time =
+            Duration::from_millis(1000 * (ROUNDS * VALUE_BYTES) as u64 / BYTES_PER_SECOND);
+        let took = sim.world.now() - began;
+        assert!(took < link_time * 5 / 4, "{took:?} instead of {link_time:?}, {hops} hops");
+        assert_no_errors(&replies);
+    }
+}
+
+/// A pipeline that always has as many commands outstanding as its node accepts.
+struct EndlessLoad {
+    is_stopped: Rc<Cell<bool>>,
+    /// The number of rounds, once all their replies have arrived.
+    rounds: Rc<Cell<Option<usize>>>,
+    replies: Replies,
+}
+
+impl EndlessLoad {
+    /// The rounds rotate over this many counters in different slots.
+    const COUNTERS: usize = 8;
+
+    fn start(sim: &mut Sim, node: u64) -> Self {
+        let load =
+            Self { is_stopped: Rc::default(), rounds: Rc::default(), replies: Rc::default() };
+        let is_stopped = Rc::clone(&load.is_stopped);
+        let rounds = Rc::clone(&load.rounds);
+        let replies = Rc::clone(&load.replies);
+        start(sim, node, move |env, addr| async move {
+            let mut connection = Connection::open(&env, &addr).await;
+            let value = "v".repeat(VALUE_BYTES);
+            let mut sent = 0;
+            while !is_stopped.get() {
+                let counter = format!("{node}:{}", sent % Self::COUNTERS);
+                let key = format!("{{{counter}}}value");
+                for words in [&["SET", &key, &value][..], &["INCR", &counter], &["GET", &counter]] {
+                    connection.send(words).await.expect("the connection stays open");
+                }
+                sent += 1;
+            }
+            for _ in 0..3 * sent {
+                let reply = connection.hear().await;
+                replies.borrow_mut().push(reply);
+            }
+            rounds.set(Some(sent));
+        });
+        load
+    }
+
+    /// Ends the load, and checks that every command has run exactly once and in order.
+    fn check(self, sim: &mut Sim) {
+        self.is_stopped.set(true);
+        sim.until("the load is done", |_| self.rounds.get().is_some());
+        assert_no_errors(&self.replies);
+        check_order(&self.replies).unwrap();
+        for (round, replies) in self.replies.borrow().chunks(3).enumerate() {
+            let expected = i64::try_from(round / Self::COUNTERS + 1).unwrap();
+            assert_eq!(replies[1], Some(Frame::Int(expected)), "round {round}");
+        }
+    }
+}
+
+#[test]
+fn bulk_loads_see_no_error_during_the_first_split_and_the_next() {
+    let sim = &mut three(1, 0, |_, config| make_log_large(config));
+    limit_bandwidth(sim);
+    let leader = sim.leader().unwrap();
+    let loads = [leader, leader % 3 + 1].map(|node| EndlessLoad::start(sim, node));
+    sim.run_for(SECOND / 2);
+    assert_eq!(order(sim, "GROW 2"), ok());
+    sim.until("there are two shards", |sim| layout(sim).map.count() == 2);
+    loads.iter().for_each(|load| load.is_stopped.set(true));
+    loads.into_iter().for_each(|load| load.check(sim));
+}
+
+#[test]
+fn a_bulk_load_sees_no_error_while_a_shard_moves_away_from_its_node() {
+    let sim = &mut three(1, 2, |_, config| make_log_large(config));
+    (4..=6).for_each(|number| join(sim, number));
+    sim.until("the new nodes report", |sim| sim.node(2).table().loads.len() == 6);
+    // A new replica catches up only if its link is faster than the load.
+    for from in 1..=6 {
+        for to in (1..=6).filter(|to| *to != from) {
+            sim.world.wire().set_rate(sim.host(from), sim.host(to), Some(2 * BYTES_PER_SECOND));
+        }
+    }
+    limit_bandwidth(sim);
+    assert!(matches!(order(sim, "BALANCE"), Frame::Array(moves) if !moves.is_empty()));
+    let first_move = layout(sim).moves[0].clone();
+    let node = first_move.from.as_ref().unwrap().trim_start_matches('n').parse().unwrap();
+    let load = EndlessLoad::start(sim, node);
+    sim.until("the shard has moved", |sim| {
+        let is_same = |it: &Move| it.shard == first_move.shard && it.from == first_move.from;
+        !layout(sim).moves.iter().any(is_same)
+    });
+    load.check(sim);
+}
+
+/// Takes all memory that the pool of node 1 grants to the default user, except for `free` bytes.
+fn fill_pool(sim: &Sim, free: usize) -> Vec<Charge> {
+    const BYTES: usize = 100_000;
+    let pool = sim.node(1).buffers();
+    pool.set_max_memory(0);
+    let grow = || {
+        let mut charge = pool.account().charge(0);
+        let is_granted =
+            charge.poll_grow(&mut Context::from_waker(Waker::noop()), BYTES).is_ready();
+        (is_granted && !charge.is_overdrawn()).then_some(charge)
+    };
+    let mut charges = Vec::from_iter(std::iter::from_fn(grow));
+    charges.truncate(charges.len() - free / BYTES);
+    charges
+}
+
+#[test]
+fn clients_that_half_close_on_a_busy_node_get_all_their_writes_executed() {
+    const CLIENTS: usize = 40;
+    for has_memory in [true, false] {
+        let mut sim = cluster(7, EngineKind::Memory, 0);
+        let _charges = (!has_memory).then(|| fill_pool(&sim, 1 << 20));
+        let replies = Replies::default();
+        for _ in 0..CLIENTS {
+            let replies = Rc::clone(&replies);
+            start(&mut sim, 1, move |env, addr| async move {
+                let mut connection = Connection::open(&env, &addr).await;
+                connection.send(&["SET", "k", &"v".repeat(15 * VALUE_BYTES)]).await;
+                connection.stream.shutdown().await.unwrap();
+                let reply = connection.hear().await;
+                replies.borrow_mut().push(reply);
+            });
+        }
+        let began = sim.world.now();
+        sim.until("all are answered", |_| replies.borrow().len() == CLIENTS);
+        assert_no_errors(&replies);
+        assert!(sim.world.now() - began > 2 * SECOND, "the node was not busy");
+    }
+}
+
+#[test]
 fn a_stall_of_all_disks_delays_writes_and_fails_none() {
     let mut sim = Sim::new(4, 3);
     (1..=3).for_each(|node| sim.world.disk(sim.host(node)).slow(30_000));
@@ -132,35 +293,54 @@ fn a_stall_of_all_disks_delays_writes_and_fails_none() {
     }
 }
 
+/// Starts `per_second` clients in each of `seconds`. Each client sends one large write, and closes
+/// its connection after `timeout`. Returns when each successful client has started.
+fn storm(sim: &mut Sim, per_second: u32, seconds: u32, timeout: Duration) -> Vec<Duration> {
+    let succeeded = Rc::<RefCell<Vec<Duration>>>::default();
+    for client in 0..per_second * seconds {
+        let succeeded = Rc::clone(&succeeded);
+        start(sim, 1, move |env, addr| async move {
+            let delay = SECOND * client / per_second;
+            env.clock.sleep(delay).await;
+            let mut connection = Connection::open(&env, &addr).await;
+            let value = "v".repeat(10 * VALUE_BYTES);
+            let timeout = async {
+                env.clock.sleep(timeout).await;
+                None
+            };
+            let reply = first(connection.ask(&["RPUSH", "k", &value]), timeout).await;
+            if matches!(reply, Some(Frame::Int(_))) {
+                succeeded.borrow_mut().push(delay);
+            }
+        });
+    }
+    sim.run_for(10 * SECOND);
+    succeeded.take()
+}
+
 #[test]
 fn in_a_retry_storm_requests_keep_succeeding_and_most_abandoned_writes_never_start() {
     const CLIENTS: u32 = 120;
     for shards in [0, 2] {
         let mut sim = cluster(5, EngineKind::Memory, shards);
-        let (succeeded, abandoned) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
-        for client in 0..CLIENTS {
-            let (succeeded, abandoned) = (Rc::clone(&succeeded), Rc::clone(&abandoned));
-            start(&mut sim, 1, move |env, addr| async move {
-                env.clock.sleep(SECOND * client / CLIENTS).await;
-                let mut connection = Connection::open(&env, &addr).await;
-                let value = "v".repeat(10 * VALUE_BYTES);
-                let timeout = async {
-                    env.clock.sleep(SECOND / 2).await;
-                    None
-                };
-                let reply = first(connection.ask(&["RPUSH", "k", &value]), timeout).await;
-                let count =
-                    if matches!(reply, Some(Frame::Int(_))) { succeeded } else { abandoned };
-                count.update(|count| count + 1);
-            });
-        }
-        sim.run_for(10 * SECOND);
+        let succeeded = i64::try_from(storm(&mut sim, CLIENTS, 1, SECOND / 2).len()).unwrap();
         let (Frame::Int(applied), _) = sim.ask(1, &["LLEN", "k"]) else { panic!() };
-        let (succeeded, abandoned) = (succeeded.get(), abandoned.get());
+        let abandoned = i64::from(CLIENTS) - succeeded;
         let counts = format!("{succeeded} succeeded, {abandoned} abandoned, {applied} applied");
         assert!(abandoned >= 30 && succeeded >= 10, "{counts}");
         assert!(applied - succeeded <= abandoned / 2, "{counts}");
     }
+}
+
+#[test]
+fn requests_keep_succeeding_in_a_storm_at_twenty_times_the_capacity_that_fills_the_pool() {
+    /// The writes per second that the links can carry.
+    const CAPACITY: u32 = 25;
+    let mut sim = cluster(8, EngineKind::Memory, 0);
+    let _charges = fill_pool(&sim, 8 << 20);
+    let succeeded = storm(&mut sim, 20 * CAPACITY, 3, SECOND / 2);
+    let in_second_second = succeeded.iter().filter(|at| at.as_secs() == 1).count();
+    assert!(in_second_second >= CAPACITY as usize * 2 / 5, "{succeeded:?}");
 }
 
 /// Cuts off the leader during loads on all nodes.
