@@ -28,10 +28,16 @@ async def operate(store: Store, *words: str) -> str:
 
 
 async def split_off_noisy(store: Store) -> None:
-    """Moves the noisy user's keys to a shard of their own."""
+    """Moves the noisy user's keys to a shard of their own, and waits for the balancer, whose transfer would count as an election."""
     if isinstance(store, Quorate):
         await operate(store, "shard", "split", "--prefix", "noisy:", "--watch", "1s", "--force", "--yes")
-        await until(lambda: store.leader.metric("quorate_layout_shards"), 10)
+        await until(lambda: has_balanced_leaders(store), 30)
+
+
+async def has_balanced_leaders(store: Store) -> bool:
+    """Whether the two shards have different leaders."""
+    shards = json.loads(await fetch(store.leader.port, "/v1/cluster")).get("shards", [])
+    return len({shard["leader"] for shard in shards if shard["leader"]}) == 2
 
 
 async def diagnose(store: Store, culprit: str = NOISY_USER, after: float = 4) -> None:
