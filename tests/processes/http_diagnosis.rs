@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode};
 use crate::http_commands::run;
 use crate::http_keys::get;
@@ -141,4 +142,31 @@ fn the_doctor_of_a_follower_says_what_the_command_says_and_needs_no_leader() {
     assert!(found.contains(&format!("cannot reach {other}")), "{found}");
     cluster.pause(leader);
     assert_eq!(wait_for("leader", "wrong")["found"], "no leader is known");
+}
+
+#[test]
+fn both_doctors_have_the_same_findings_about_a_node_whose_queue_can_be_evicted() {
+    let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
+    let addr = cluster.addr(0);
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let mut worker = connect(addr).unwrap();
+    worker.send_packed_command(&command(&["BLPOP", "jobs", "0"]).get_packed_command()).unwrap();
+    // Each doctor checks the free space and the open file limit of its own host.
+    let of_host = ["n1 free space", "n1 open files", "open files here"];
+    let states = |answer: &Value| {
+        let mut findings = list(answer, "findings");
+        findings.retain(|it| !of_host.iter().any(|what| it["what"] == *what));
+        Vec::from_iter(findings.iter().map(|it| format!("{} {}", it["what"], it["state"])))
+    };
+    until("the command and the route agree", LONG, || {
+        let printed = quorate::run(&["doctor", "--addr", addr, "--output", "json"]).out;
+        let of_command = states(&serde_json::from_str(&printed).unwrap());
+        let of_route = states(&get(addr, "/v1/doctor"));
+        let warns = of_route.iter().any(|it| it == r#""n1 eviction" "advice""#);
+        if warns && of_command == of_route {
+            Ok(())
+        } else {
+            Err(format!("{of_command:?}, but {of_route:?}"))
+        }
+    });
 }

@@ -142,8 +142,7 @@ async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Open
             return Err(Unanswered::Other(advised(&text)));
         }
     }
-    let reply =
-        client.call(["INFO", "raft", "server", "clients", "memory", "shards", "load"]).await;
+    let reply = client.call(Report::COMMAND).await;
     let stranger = || Unanswered::Other("the server is not a Quorate node".to_owned());
     match reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
         Value::Bulk(bytes) => {

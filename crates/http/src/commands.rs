@@ -6,6 +6,7 @@
 mod link;
 mod output;
 mod request;
+mod text;
 mod translate;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use quorate_api::{CommandId, Consistency, Reply, Spec};
 use self::link::{Broken, Link};
 use self::output::Output;
 use self::request::{Commands, Watch};
+pub(crate) use self::text::read_text;
 use crate::charged::WhenFull;
 use crate::client::{Client, Through};
 use crate::error::{Problem, ProblemKind};

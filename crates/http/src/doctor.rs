@@ -23,7 +23,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::Uri;
+use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::figures::{CLOCK_AHEAD, DISK_DELAY};
@@ -36,11 +36,14 @@ pub use self::report::{Member, Report, ReportedAlarm};
 pub use self::shard::Shard;
 use crate::client::{Client, Through};
 use crate::error::Problem;
-use crate::{answer, query, rights};
+use crate::peer::Peer;
+use crate::{answer, commands, query};
+
+pub(crate) const PATH: &str = "/v1/doctor";
 
 /// Its route.
 pub(crate) fn routes() -> Router<Arc<Client>> {
-    Router::new().route("/v1/doctor", get(doctor))
+    Router::new().route(PATH, get(doctor))
 }
 
 /// How long the message with a member's clock may have taken.
@@ -48,14 +51,13 @@ const MESSAGE_MS: u64 = 100;
 /// The delay that a member with a full disk reports.
 const FULL: Duration = Duration::from_secs(3600);
 
-async fn doctor(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    query::none(&uri)?;
+async fn doctor(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (mut head, _) = request.into_parts();
+    query::none(&head.uri)?;
     let (status, figures) = (client.status().await?, client.figures().await?);
-    let wall_us = client.clock.as_ref().map_or(0, |clock| clock.wall_us());
-    let mut own = Report::of(&status, &figures, wall_us);
-    if !client.is_allowed(rights::check_user_names)? {
-        own.load.iter_mut().for_each(NodeLoad::redact);
-    }
+    let peer = head.extensions.remove::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
+    let info = commands::read_text(&client, peer, Report::COMMAND).await?;
+    let own = Report::parse(&info).ok_or_else(Problem::unexpected_reply)?;
     let mut findings = vec![rules::leader(&own)];
     if own.node != 0 {
         let leader = of_leader(&client, &own).await;
@@ -88,10 +90,7 @@ async fn of_leader(client: &Client, own: &Report) -> Option<Report> {
         Poll::Pending => late.as_mut().poll(cx).map(|_| None),
     });
     let AdminReply::Status(status) = reply.await? else { return None };
-    // It sends neither its version nor its schedule of backups, which must not seem to differ.
-    let (version, format_highest) = (own.version.clone(), own.format_highest);
-    let (backup, told) = (own.backup.clone(), Report::of(&status, &Figures::default(), 0));
-    Some(Report { version, format_highest, backup, ..told })
+    Some(own.as_seen_by_leader(&status))
 }
 
 fn clocks<'a>(own: &'a Report, figures: &'a Figures) -> Vec<rules::Clock<'a>> {

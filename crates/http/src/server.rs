@@ -210,6 +210,7 @@ impl Server {
                 let path = head.uri.path();
                 if path == commands::PATH
                     || path == plan::PATH
+                    || path == doctor::PATH
                     || path.starts_with(versioned::PREFIX)
                 {
                     head.extensions.insert(Arc::clone(peer));

@@ -1,6 +1,5 @@
 //! Identifies the thread, or the shortage of CPU cores, that limits a node's request rate.
 
-use quorate_api::Figures;
 use quorate_env::{CpuLoad, ThreadLoad};
 
 use super::finding::{Finding, State};
@@ -10,18 +9,6 @@ use super::report::Report;
 const SATURATED_PERCENT: u64 = 85;
 /// A saturated thread that waits this much for a core needs CPU time rather than more threads.
 const STARVED_PERCENT: u64 = 25;
-
-/// Extracts the utilization from a node's metrics.
-pub(super) fn of_figures(figures: &Figures) -> CpuLoad {
-    // Both metrics list the same threads in the same order.
-    let running = figures.numbers::<u64>("thread_running_percent");
-    let waiting = figures.numbers::<u64>("thread_waiting_percent");
-    let threads = running.zip(waiting).map(|((name, running_percent), (_, waiting_percent))| {
-        ThreadLoad { name: name.to_owned(), running_percent, waiting_percent }
-    });
-    let process_percent = figures.sum("process_cpu_percent").unwrap_or_default();
-    CpuLoad { process_percent, threads: threads.collect() }
-}
 
 /// Extracts the utilization from `INFO shards`.
 pub(super) fn of_info(text: &str) -> CpuLoad {

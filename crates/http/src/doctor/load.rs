@@ -1,11 +1,10 @@
-//! Reads a node's recent load by user from the node's metrics or from `INFO load`.
+//! Reads a node's recent load by user from `INFO load`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_api::Figures;
-
-/// Replaces a name that the caller may not see. Parentheses in real names are escaped.
+/// The label that INFO shows for a name that the caller may not see.
+/// Parentheses in real names are escaped.
 pub(super) const REDACTED: &str = "(redacted)";
 
 /// The load that clients put on one node.
@@ -35,29 +34,6 @@ pub struct UserUsage {
 }
 
 impl NodeLoad {
-    pub(super) fn of(figures: &Figures) -> Option<Self> {
-        let mut users = BTreeMap::<&str, UserUsage>::new();
-        for (user, cost) in figures.numbers("user_recent_write_cost") {
-            users.entry(user).or_default().write_cost = cost;
-        }
-        for (user, seconds) in figures.numbers("user_recent_write_wait_seconds") {
-            users.entry(user).or_default().write_wait =
-                Duration::try_from_secs_f64(seconds).ok()?;
-        }
-        for (user, bytes) in figures.numbers("user_buffer_bytes") {
-            users.entry(user).or_default().buffer_bytes = bytes;
-        }
-        for (user, evictions) in figures.numbers("user_recent_evictions") {
-            users.entry(user).or_default().evictions = evictions;
-        }
-        let users = users.into_iter().map(|(user, it)| UserUsage { label: user.to_owned(), ..it });
-        Some(Self {
-            pool_used_bytes: figures.sum("buffer_pool_used_bytes")?,
-            pool_limit_bytes: figures.sum("buffer_pool_limit_bytes")?,
-            users: users.collect(),
-        })
-    }
-
     /// Parses the text of INFO. Returns `None` if the text has no valid load section.
     pub fn parse(info: &str) -> Option<Self> {
         let fields = || info.lines().filter_map(|line| line.split_once(':'));
@@ -68,13 +44,6 @@ impl NodeLoad {
             pool_limit_bytes: number("buffer_pool_limit_bytes")?,
             users: users.map(|(_, value)| UserUsage::parse(value)).collect::<Option<_>>()?,
         })
-    }
-
-    /// Hides the names of all users.
-    pub(super) fn redact(&mut self) {
-        for user in &mut self.users {
-            REDACTED.clone_into(&mut user.label);
-        }
     }
 }
 
@@ -105,30 +74,23 @@ impl UserUsage {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::figures::Kind;
-
     use super::*;
 
     #[test]
-    fn info_and_metrics_describe_the_same_load() {
-        let mut figures = Figures::default();
-        figures.gauge("buffer_pool_used_bytes", "", 4);
-        figures.gauge("buffer_pool_limit_bytes", "", 8);
-        for (name, value) in [
-            ("user_recent_write_cost", "9"),
-            ("user_recent_write_wait_seconds", "1.5"),
-            ("user_buffer_bytes", "3"),
-            ("user_recent_evictions", "2"),
-        ] {
-            figures.begin(name, Kind::Gauge, "");
-            figures.labelled(&[("user", r"a:\x2cb\xff")], value);
-        }
+    fn the_load_of_a_user_with_an_escaped_name_is_parsed() {
         let info = "buffer_pool_used_bytes:4\r\nbuffer_pool_limit_bytes:8\r\n\
                     user_load0:user=a:\\x2cb\\xff,write_cost=9,write_wait_seconds=1.500000,\
                     buffer_bytes=3,evictions=2,future_field=1\r\n";
         let load = NodeLoad::parse(info).unwrap();
         assert_eq!(load.users[0].name(), b"a:,b\xff");
-        assert_eq!(NodeLoad::of(&figures), Some(load));
+        let usage = UserUsage {
+            label: r"a:\x2cb\xff".to_owned(),
+            write_cost: 9,
+            write_wait: Duration::from_millis(1500),
+            buffer_bytes: 3,
+            evictions: 2,
+        };
+        assert_eq!(load, NodeLoad { pool_used_bytes: 4, pool_limit_bytes: 8, users: vec![usage] });
     }
 
     #[test]

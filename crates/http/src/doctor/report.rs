@@ -1,12 +1,12 @@
 //! Defines a node's report about itself and its cluster, which is the input to the doctor's checks.
-//! The command-line tools parse the report from `INFO`.
+//! The command-line tools and `/v1/doctor` both parse the report from `INFO`.
 
 use std::collections::BTreeMap;
 
-use quorate_api::alarm::{Alarm, AlarmKind};
+use quorate_api::alarm::AlarmKind;
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
-use quorate_api::{Figures, MemberPolicy, Status};
+use quorate_api::{MemberPolicy, Status};
 use quorate_env::CpuLoad;
 use serde::Serialize;
 
@@ -56,10 +56,6 @@ pub struct ReportedAlarm {
 }
 
 impl ReportedAlarm {
-    fn of(Alarm { kind, text, advice, .. }: &Alarm) -> Self {
-        Self { kind: kind.as_str().to_owned(), text: text.clone(), advice: advice.clone() }
-    }
-
     /// One of each kind that is in any of the `reports`, in the leader's words if possible.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut reports = reports.to_vec();
@@ -110,10 +106,10 @@ pub struct Report {
     /// It has keys that the policy allows to evict.
     pub can_evict: bool,
     /// The number of clients in blocking commands, if no cache list protects their queues from
-    /// eviction. Only INFO has this number.
+    /// eviction.
     pub unprotected_workers: u64,
-    /// The effective values of the settings that determine the topology that clients see. Only INFO
-    /// has these values, from version 0.6.0.
+    /// The effective values of the settings that determine the topology that clients see.
+    /// Settings that the node's version does not report are missing.
     pub presentation: BTreeMap<&'static str, bool>,
     /// Why its disk takes no writes; empty if it does.
     pub read_only: String,
@@ -184,14 +180,14 @@ pub struct Report {
 }
 
 impl Report {
-    /// That of a node with this status and these figures, at `wall_us`.
-    pub(super) fn of(status: &Status, figures: &Figures, wall_us: u64) -> Self {
-        let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let number = |name| figures.sum(name).unwrap_or_default();
-        let certificates = figures.numbers("certificate_expiry_timestamp_seconds");
-        let leader = crate::status::leader(status);
-        // In INFO, 0 means that there is no limit.
-        let memory_max = Some(status.max_memory_bytes).filter(|max| *max != u64::MAX);
+    /// The command whose reply [`Report::parse`] reads. A node ignores sections that it lacks.
+    pub const COMMAND: &[&str] = &["INFO", "raft", "server", "clients", "memory", "shards", "load"];
+
+    /// Returns the leader's view of the members, from the `status` that the leader has sent to this
+    /// node. That status contains no version and no backup settings. Those are copied from this
+    /// report, so that the two nodes do not appear to differ.
+    #[must_use]
+    pub fn as_seen_by_leader(&self, status: &Status) -> Self {
         Self {
             id: status.id.clone(),
             node: status.node,
@@ -199,48 +195,19 @@ impl Report {
             role: status.role.as_str().to_owned(),
             term: status.term,
             leader: status.leader,
-            leader_addr: leader.map(|leader| leader.addr.clone()).unwrap_or_default(),
-            alarms: status.alarms.iter().map(ReportedAlarm::of).collect(),
-            can_evict: status.can_evict(),
-            unprotected_workers: 0,
-            presentation: BTreeMap::new(),
-            read_only: text(&status.read_only),
-            waits_for: text(&status.waits_for),
-            stopped: text(&status.stopped),
-            disk_slow: text(&status.disk_slow),
-            trouble: text(&status.trouble),
-            other_clusters: text(&status.other_clusters),
-            rejected_join: text(&status.rejected_join),
-            holds_expiry: status.holds_expiry,
-            imports_versioned: status.imports_versioned,
-            backup: status.backup.clone(),
-            clock_ahead_ms: status.clock_ahead_ms,
             commit: status.commit,
             applied: status.applied,
-            log_last: status.log_last,
-            log_bytes: status.log_bytes,
-            snapshot_bytes: status.snapshot_bytes,
-            fsync_p99_us: status.fsync_p99_us,
             format: status.format,
-            format_highest: status.format_highest,
-            version: figures.label("info", "version").unwrap_or_default().to_owned(),
-            wall_us,
-            clients: (number("redis_connections"), number("redis_connections_max")),
-            commands: (status.writes, status.reads),
-            memory: (status.engine_memory_bytes, memory_max.unwrap_or_default()),
-            certificates: certificates.map(|(file, at_s)| (file.to_owned(), at_s)).collect(),
             members: status.members.iter().map(Member::of).collect(),
             policy: status.policy.clone(),
-            shards: status.shards.iter().map(|shard| Shard::of(status, shard)).collect(),
-            changes: status.changes(),
-            obstacles: status.obstacles(),
-            cores: number("cores"),
-            cpu: super::cpu::of_figures(figures),
-            load: NodeLoad::of(figures),
+            version: self.version.clone(),
+            format_highest: self.format_highest,
+            backup: self.backup.clone(),
+            ..Self::default()
         }
     }
 
-    /// Parses `INFO raft server clients memory shards load`; `None` when it is something else.
+    /// Parses the reply to [`Report::COMMAND`]. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let mut report = Self { presentation: super::presentation::parse(text), ..Self::default() };
         for line in text.lines() {
@@ -369,7 +336,7 @@ impl Report {
 }
 
 impl Member {
-    pub(super) fn of(status: &MemberStatus) -> Self {
+    fn of(status: &MemberStatus) -> Self {
         let MemberStatus { node, id, addr, voter, leader, matched, lag, alive, silent_ms, .. } =
             status.clone();
         let (zone, is_spare) = (status.zone.clone(), status.is_spare);

@@ -1,11 +1,10 @@
-//! Defines a node's report about one shard and its local replica. The command-line tools parse the
-//! report from `INFO shards`.
+//! Defines a node's report about one shard and its local replica, which is parsed from
+//! `INFO shards`.
 
 use std::collections::BTreeMap;
 
 use quorate_api::quota::{QuotaState, QuotaUsage};
-use quorate_api::shards::{ShardId, ShardStatus, by_cause, name_groups};
-use quorate_api::{Figures, Status};
+use quorate_api::shards::{ShardId, by_cause, name_groups};
 
 use super::report::{Member, Report};
 
@@ -42,32 +41,6 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub(super) fn of(root: &Status, status: &ShardStatus) -> Self {
-        let ShardStatus { shard, slots, known, .. } = status;
-        let placement = root.layout.as_ref().and_then(|layout| layout.voters_of(*shard));
-        let is_first = status.namespace.first_shard() == *shard;
-        Self {
-            shard: *shard,
-            slots: slots.to_string(),
-            namespace_label: root.namespace_label(status),
-            quota: is_first.then(|| root.quota_of(status.namespace)).flatten(),
-            keys: known.keys(),
-            data_bytes: known.data_bytes(),
-            disk_bytes: known.disk_bytes(),
-            lacks_copy: status.lacks_copy,
-            placement: placement.unwrap_or_default().to_vec(),
-            is_moving: status.is_moving,
-            recent_commands: status.recent_commands,
-            client_node: status.client_node.clone(),
-            own: Report {
-                role: status.role().to_owned(),
-                leader: known.leader,
-                members: known.members.iter().map(Member::of).collect(),
-                ..Report::of(status.nearest(), &Figures::default(), 0)
-            },
-        }
-    }
-
     /// Those in the INFO of the node `id`; `None` if their lines are wrong.
     pub(super) fn parse_all(text: &str, id: &str) -> Option<Vec<Self>> {
         let mut texts = BTreeMap::<u16, String>::new();
