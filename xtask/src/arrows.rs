@@ -38,7 +38,8 @@ const CRATES: &[Row] = &[
     row("shards", "quorate-shards", &["env", "api", "script", "rdb", "keyspace", "node"]),
     row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
     row("resp", "quorate-resp", &["env", "api", "rdb"]),
-    row("http", "quorate-http", &["env", "api"]),
+    row("cluster", "quorate-cluster", &["env", "api"]),
+    row("http", "quorate-http", &["env", "api", "cluster"]),
     row("etcd", "quorate-etcd", &["env", "api"]),
     row("tls", "quorate-tls", &["env"]),
     row("backup", "quorate-backup", &["env", "api", "offline", "tls"]),
@@ -47,7 +48,7 @@ const CRATES: &[Row] = &[
         "quorate-embed",
         &["env", "api", "node", "shards", "offline", "resp", "http", "etcd", "tls"],
     ),
-    row("client", "quorate-client", &["env", "api", "rdb", "resp", "http", "tls"]),
+    row("client", "quorate-client", &["env", "api", "rdb", "resp", "cluster", "tls"]),
     row(
         "import",
         "quorate-import",
@@ -58,8 +59,8 @@ const CRATES: &[Row] = &[
         "app",
         "quorate-app",
         &[
-            "env", "api", "script", "rdb", "node", "offline", "resp", "http", "etcd", "backup",
-            "embed", "client", "import",
+            "env", "api", "script", "rdb", "node", "offline", "resp", "cluster", "http", "etcd",
+            "backup", "embed", "client", "import",
         ],
     ),
     row(

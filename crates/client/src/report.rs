@@ -7,8 +7,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::duration;
+pub use quorate_cluster::doctor::{Member, Report};
 use quorate_env::Env;
-pub use quorate_http::doctor::{Member, Report};
 use quorate_resp::{Client, Value};
 
 use crate::http::Server;

@@ -1,21 +1,6 @@
 //! Serves `/v1/doctor`, which diagnoses the cluster from the information that this node can obtain
 //! without logging in to other nodes. `quorate doctor` uses the same checks.
 
-mod backups;
-mod cpu;
-mod culprit;
-mod eviction;
-mod finding;
-mod load;
-mod placement;
-mod presentation;
-mod quotas;
-mod report;
-pub mod rules;
-mod shard;
-mod shards;
-mod spread;
-
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,12 +13,9 @@ use axum::response::Response;
 use axum::routing::get;
 use quorate_api::figures::{CLOCK_AHEAD, DISK_DELAY};
 use quorate_api::{AdminReply, AdminRequest, Figures, duration};
+use quorate_cluster::doctor::{Finding, Report, State, findings_in_metrics, rules};
 use serde_json::json;
 
-pub use self::finding::{Finding, State};
-pub use self::load::{NodeLoad, UserUsage};
-pub use self::report::{Member, Report, ReportedAlarm};
-pub use self::shard::Shard;
 use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::peer::Peer;
@@ -66,7 +48,7 @@ async fn doctor(Through(client): Through, request: Request) -> Result<Response, 
         findings.push(rules::answers(&own.id, &status.addr, &own));
         let answered = Vec::from_iter([&own].into_iter().chain(&leader));
         findings.extend(rules::of_cluster(&own, &answered, &clocks(&own, &figures)));
-        findings.extend(presentation::findings_in_metrics(&figures));
+        findings.extend(findings_in_metrics(&figures));
         findings.extend(rules::of_member(&own));
         findings.extend(of_machine(&own.id, &figures));
         findings.extend(disks_of_others(&figures));

@@ -22,7 +22,7 @@ mod condition;
 mod connection;
 mod dashboard;
 mod dialect;
-pub mod doctor;
+mod doctor;
 mod duration;
 mod error;
 mod events;

@@ -12,11 +12,11 @@ use quorate_api::duration;
 use quorate_client::Login;
 use quorate_client::advice;
 use quorate_client::report::{self, Report};
+use quorate_cluster::doctor::rules::{self, judged_fsync, leader, voters};
+use quorate_cluster::doctor::{Finding, State};
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_http::doctor::rules::{self, judged_fsync, leader, voters};
-use quorate_http::doctor::{Finding, State};
 use serde_json::json;
 
 use crate::failure::Failure;

@@ -13,10 +13,10 @@ use quorate_api::duration::{self, SECOND};
 use quorate_client::Login;
 use quorate_client::members::Members;
 use quorate_client::report::{Member, Report};
+use quorate_cluster::doctor::ReportedAlarm;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_http::doctor::ReportedAlarm;
 use quorate_http::policy::PolicyView;
 use serde_json::json;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use quorate_api::size;
 use quorate_client::members::Members;
 use quorate_client::report::Report;
+use quorate_cluster::doctor::ReportedAlarm;
 use quorate_env::Env;
-use quorate_http::doctor::ReportedAlarm;
 use serde_json::{Value, json};
 
 use self::plot::Plot;

@@ -6,9 +6,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_api::{duration, size};
+use quorate_cluster::doctor::{NodeLoad, UserUsage};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_http::doctor::{NodeLoad, UserUsage};
 use quorate_resp::Value;
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 use quorate_api::shards::{by_cause, name_groups, who_leads};
 use quorate_api::size;
 use quorate_client::report::{Member, Report};
-use quorate_http::doctor::Shard;
+use quorate_cluster::doctor::Shard;
 use serde_json::{Value, json};
 
 use crate::output::table;

@@ -37,8 +37,9 @@ pub(super) fn findings(reports: &[&Report]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Like [`findings`], but uses the values that the members have reported to this node.
-pub(super) fn findings_in_metrics(figures: &Figures) -> impl Iterator<Item = Finding> {
+/// Returns a finding for each setting in which the members differ, according to the values that
+/// the members have reported to the node with these `figures`.
+pub fn findings_in_metrics(figures: &Figures) -> impl Iterator<Item = Finding> {
     SETTINGS.iter().filter_map(|(setting, _, metric)| {
         let values = figures.numbers::<u8>(metric).map(|(member, value)| (member, value == 1));
         compare(setting, &Vec::from_iter(values))
