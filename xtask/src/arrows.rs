@@ -102,7 +102,7 @@ const HOMES: &[Home] = &[
     Home { dependency: "tower", crates: &["http"] },
     Home { dependency: "h2", crates: &["etcd"] },
     Home { dependency: "prost", crates: &["etcd"] },
-    Home { dependency: "base64", crates: &["http", "etcd", "backup", "client", "app"] },
+    Home { dependency: "base64", crates: &["cluster", "http", "etcd", "backup", "client", "app"] },
     Home { dependency: "clap", crates: &["app"] },
     Home { dependency: "clap_complete", crates: &["app"] },
     Home { dependency: "clap_mangen", crates: &["app"] },

@@ -4,3 +4,4 @@
 //! functions, so they can't disagree about a cluster.
 
 pub mod doctor;
+pub mod documents;

@@ -10,6 +10,8 @@ use axum::routing::{get, post};
 use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::prefix::Prefix;
 use quorate_api::{CommandId, Consistency, OwnedCall, Reply};
+use quorate_cluster::documents::memory::CacheList;
+use quorate_cluster::documents::prefix::Prefixes;
 use serde::Deserialize;
 
 use crate::client::{Client, Through, command};
@@ -84,7 +86,6 @@ async fn respond(client: &Client, reply: Reply) -> Result<Response, Problem> {
         }
         _ => return Err(Problem::unexpected_reply()),
     };
-    let policy = client.health().await?.eviction.policy.name();
-    let body = serde_json::json!({ "prefixes": prefix::to_json(&prefixes), "policy": policy });
-    answer::json(client, &body)
+    let policy = client.health().await?.eviction.policy.name().to_owned();
+    answer::json(client, &CacheList { prefixes: Prefixes(prefixes), policy })
 }

@@ -10,11 +10,13 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::{delete, get, post};
 use quorate_api::{AdminReply, AdminRequest, Place};
+use quorate_cluster::documents::members::Membership;
+use quorate_cluster::documents::shards::{Layout, Shard};
 use serde::Deserialize;
 
 use crate::client::{Client, Through};
 use crate::error::Problem;
-use crate::status::{ClusterView, Membership, View};
+use crate::status::{ClusterView, View};
 use crate::{answer, body, json, member, path, query};
 
 /// Its routes.
@@ -51,7 +53,7 @@ async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem
         return Err(Problem::unexpected_reply());
     };
     let (mut view, own) = (ClusterView::from(&*status), client.status().await?);
-    (view.shards, view.layout) = (crate::shards::of(&own), crate::shards::layout::of(&own));
+    (view.shards, view.layout) = (Shard::all_of(&own), Layout::of(&own));
     answer::json(&client, &view)
 }
 

@@ -15,6 +15,7 @@ use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::slot::slot;
 use quorate_api::status::{Role, Wish};
 use quorate_api::{Consistency, Error, Status};
+use quorate_cluster::documents::members::Leader;
 
 use crate::answer;
 use crate::client::{Client, Through};
@@ -249,7 +250,8 @@ fn checks(status: &Status) -> Vec<Check> {
         let why = status.trouble.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         check("leader", false, format!("no leader is known{why}"))
     } else {
-        let id = crate::status::leader(status).map(|leader| leader.id.as_str());
+        let leader = Leader::of(status);
+        let id = leader.as_ref().map(|leader| leader.id.as_str());
         check("leader", true, id.unwrap_or("known").to_owned())
     };
     let lag = status.commit.saturating_sub(status.applied);

@@ -11,7 +11,6 @@
 mod answer;
 mod audit;
 mod backup;
-mod binary;
 mod body;
 mod caches;
 mod charged;
@@ -44,7 +43,7 @@ mod path;
 mod peer;
 mod pipe;
 mod plan;
-pub mod policy;
+mod policy;
 mod prefix;
 mod query;
 mod quotas;
@@ -58,6 +57,8 @@ mod versioned;
 
 #[cfg(test)]
 mod tests;
+
+use quorate_cluster::documents::binary;
 
 pub use connection::{Refusal, serve, serve_probe, turn_away};
 pub use guard::authority::is_valid_host;

@@ -31,6 +31,7 @@ use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 use quorate_api::{Error, Reply, Status, duration};
+use quorate_cluster::documents::prefix::Prefixes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -165,7 +166,7 @@ fn view(watched: &Watched, groups: &[Group], warnings: &[String], time: Duration
     let group = |it: &Group| {
         let command = if is_safe { it.command.as_deref() } else { None };
         json!({
-            "prefixes": prefix::to_json(&it.prefixes), "text": Prefix::describe_all(&it.prefixes),
+            "prefixes": Prefixes(it.prefixes.clone()), "text": Prefix::describe_all(&it.prefixes),
             "requests": it.requests, "writes": it.writes, "command": command, "note": it.note,
             "clients": Vec::from_iter(it.clients.iter().map(client)),
         })

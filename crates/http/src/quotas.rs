@@ -9,6 +9,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use quorate_api::growth::Order;
 use quorate_api::{AdminRequest, quota};
+use quorate_cluster::documents::memory::QuotaList;
 use serde::Deserialize;
 
 use crate::client::{Client, Through};
@@ -29,17 +30,7 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     // This request checks the permissions, and waits until this node has the current layout.
     client.demand(AdminRequest::Shards(Order::Show)).await?;
-    let mut quotas = Vec::new();
-    for (namespace, prefixes, usage) in client.health().await?.quotas() {
-        quotas.push(serde_json::json!({
-            "namespace": namespace.number(),
-            "prefixes": prefix::to_json(&prefixes),
-            "quota_bytes": usage.quota_bytes,
-            "used_bytes": usage.used_bytes,
-            "state": usage.state.as_str(),
-        }));
-    }
-    answer::json(&client, &serde_json::json!({ "quotas": quotas }))
+    answer::json(&client, &QuotaList::from(&client.health().await?))
 }
 
 #[derive(Deserialize)]

@@ -6,11 +6,11 @@ use quorate_api::Status;
 use quorate_api::alarm::Alarm;
 use quorate_api::backup::BackupStatus;
 use quorate_api::backup::archive::{ArchiveStatus, Point};
-use quorate_api::status::MemberStatus;
+use quorate_cluster::documents::members::{Leader, Member};
+use quorate_cluster::documents::node::{Database, Snapshot};
+use quorate_cluster::documents::policy::PolicyView;
+use quorate_cluster::documents::shards::{Layout, Shard};
 use serde::Serialize;
-
-use crate::policy::PolicyView;
-use crate::shards::{self, Shard};
 
 /// A status, divided into sections.
 #[derive(Debug, Serialize)]
@@ -22,7 +22,7 @@ pub(crate) struct View<'a> {
     group: u64,
     role: &'static str,
     term: u64,
-    leader: Option<Leader<'a>>,
+    leader: Option<Leader>,
     format: u64,
     format_highest: Option<u64>,
     waits_for: Option<&'a str>,
@@ -41,7 +41,7 @@ pub(crate) struct View<'a> {
     digest: Option<String>,
     stamp_ms: u64,
     uptime_ms: Option<u64>,
-    members: Vec<Member<'a>>,
+    members: Vec<Member>,
     policy: Option<PolicyView>,
     log: Log,
     snapshot: Snapshot,
@@ -50,9 +50,9 @@ pub(crate) struct View<'a> {
     counters: Counters,
     backup: Option<Backup<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    shards: Vec<Shard<'a>>,
+    shards: Vec<Shard>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    layout: Option<serde_json::Value>,
+    layout: Option<Layout>,
 }
 
 #[derive(Debug, Serialize)]
@@ -177,60 +177,6 @@ impl<'a> From<&'a BackupStatus> for Backup<'a> {
     }
 }
 
-#[derive(Debug, Serialize)]
-struct Leader<'a> {
-    node: u64,
-    id: &'a str,
-    addr: &'a str,
-}
-
-#[derive(Debug, Serialize)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-struct Member<'a> {
-    node: u64,
-    id: &'a str,
-    addr: &'a str,
-    peer_addr: &'a str,
-    voter: bool,
-    leader: bool,
-    matched: u64,
-    lag: u64,
-    alive: bool,
-    silent_ms: u64,
-    wish: &'static str,
-    replaces: Option<u64>,
-    zone: Option<&'a str>,
-    spare: bool,
-}
-
-/// The members, as the leader sees them.
-#[derive(Debug, Serialize)]
-pub(crate) struct Membership<'a> {
-    cluster: &'a str,
-    term: u64,
-    leader: Option<Leader<'a>>,
-    format: u64,
-    seen_by: &'a str,
-    last: u64,
-    members: Vec<Member<'a>>,
-    policy: Option<PolicyView>,
-}
-
-impl<'a> From<&'a Status> for Membership<'a> {
-    fn from(status: &'a Status) -> Self {
-        Self {
-            cluster: &status.cluster,
-            term: status.term,
-            leader: leader(status).map(Leader::from),
-            format: status.format,
-            seen_by: &status.id,
-            last: status.log_last,
-            members: status.members.iter().map(Member::from).collect(),
-            policy: status.policy.as_ref().map(PolicyView::from),
-        }
-    }
-}
-
 /// The leader's view of the cluster. It has only those figures of the leader that every member
 /// gets, so that each node gives the same answer.
 #[derive(Debug, Serialize)]
@@ -242,19 +188,19 @@ pub(crate) struct ClusterView<'a> {
     group: u64,
     role: &'static str,
     term: u64,
-    leader: Option<Leader<'a>>,
+    leader: Option<Leader>,
     format: u64,
     commit: u64,
     applied: u64,
     stamp_ms: u64,
-    members: Vec<Member<'a>>,
+    members: Vec<Member>,
     policy: Option<PolicyView>,
     log: LogEnds,
     /// They have other leaders, so this is the view of the node that was asked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) shards: Vec<Shard<'a>>,
+    pub(crate) shards: Vec<Shard>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) layout: Option<serde_json::Value>,
+    pub(crate) layout: Option<Layout>,
 }
 
 /// The first and the last entry of a log.
@@ -274,7 +220,7 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             group: status.group,
             role: status.role.as_str(),
             term: status.term,
-            leader: leader(status).map(Leader::from),
+            leader: Leader::of(status),
             format: status.format,
             commit: status.commit,
             applied: status.applied,
@@ -285,12 +231,6 @@ impl<'a> From<&'a Status> for ClusterView<'a> {
             shards: Vec::new(),
             layout: None,
         }
-    }
-}
-
-impl<'a> From<&'a MemberStatus> for Leader<'a> {
-    fn from(member: &'a MemberStatus) -> Self {
-        Self { node: member.node, id: &member.id, addr: &member.addr }
     }
 }
 
@@ -305,35 +245,12 @@ struct Log {
 }
 
 #[derive(Debug, Serialize)]
-struct Snapshot {
-    index: u64,
-    bytes: u64,
-    made: u64,
-    installed: u64,
-    arriving: Option<Arriving>,
-}
-
-/// A snapshot that is being received.
-#[derive(Debug, Serialize)]
-struct Arriving {
-    bytes: u64,
-    total: Option<u64>,
-}
-
-#[derive(Debug, Serialize)]
 struct Engine {
     kind: &'static str,
     records: u64,
     payload_bytes: u64,
     memory_bytes: u64,
     max_memory_bytes: u64,
-}
-
-#[derive(Debug, Serialize)]
-struct Database {
-    db: u8,
-    keys: u64,
-    expires: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -362,7 +279,7 @@ impl<'a> From<&'a Status> for View<'a> {
             group: status.group,
             role: status.role.as_str(),
             term: status.term,
-            leader: leader(status).map(Leader::from),
+            leader: Leader::of(status),
             format: status.format,
             format_highest: Some(status.format_highest).filter(|format| *format > 0),
             waits_for: status.waits_for.as_deref(),
@@ -386,41 +303,15 @@ impl<'a> From<&'a Status> for View<'a> {
             databases: databases(status),
             backup: status.backup.as_ref().map(Backup::from),
             counters: Counters::from(status),
-            shards: shards::of(status),
-            layout: shards::layout::of(status),
+            shards: Shard::all_of(status),
+            layout: Layout::of(status),
         }
     }
-}
-
-/// The leader, where one is known.
-pub(crate) fn leader(status: &Status) -> Option<&MemberStatus> {
-    status.members.iter().find(|member| status.leader != 0 && member.node == status.leader)
 }
 
 fn databases(status: &Status) -> Vec<Database> {
     let databases = status.databases.iter();
     databases.map(|&(db, keys, expires)| Database { db, keys, expires }).collect()
-}
-
-impl<'a> From<&'a MemberStatus> for Member<'a> {
-    fn from(member: &'a MemberStatus) -> Self {
-        Self {
-            node: member.node,
-            id: &member.id,
-            addr: &member.addr,
-            peer_addr: &member.peer_addr,
-            voter: member.voter,
-            leader: member.leader,
-            matched: member.matched,
-            lag: member.lag,
-            alive: member.alive,
-            silent_ms: member.silent_ms,
-            wish: member.wish.as_str(),
-            replaces: member.wish.replaces(),
-            zone: Some(member.zone.as_str()).filter(|zone| !zone.is_empty()),
-            spare: member.is_spare,
-        }
-    }
 }
 
 impl From<&Status> for Log {
@@ -432,18 +323,6 @@ impl From<&Status> for Log {
             segments: status.log_segments,
             fsyncs: status.fsyncs,
             fsync_p99_us: status.fsync_p99_us,
-        }
-    }
-}
-
-impl From<&Status> for Snapshot {
-    fn from(status: &Status) -> Self {
-        Self {
-            index: status.snapshot_index,
-            bytes: status.snapshot_bytes,
-            made: status.snapshots_made,
-            installed: status.snapshots_installed,
-            arriving: status.snapshot_arriving.map(|(bytes, total)| Arriving { bytes, total }),
         }
     }
 }

@@ -14,10 +14,10 @@ use quorate_client::Login;
 use quorate_client::members::Members;
 use quorate_client::report::{Member, Report};
 use quorate_cluster::doctor::ReportedAlarm;
+use quorate_cluster::documents::policy::PolicyView;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_http::policy::PolicyView;
 use serde_json::json;
 
 use self::own::Row;

@@ -5,8 +5,8 @@ use std::io::Write;
 
 use quorate_api::MemberPolicy;
 use quorate_client::http::Server;
+use quorate_cluster::documents::policy::PolicyView;
 use quorate_env::Env;
-use quorate_http::policy::PolicyView;
 use serde_json::{Value, json};
 
 use super::members;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A key, a value or an argument. A request may also give it as an integer.
 #[derive(Clone, Debug)]
-pub(crate) struct Binary(pub(crate) Bytes);
+pub struct Binary(pub Bytes);
 
 impl AsRef<[u8]> for Binary {
     fn as_ref(&self) -> &[u8] {
