@@ -9,6 +9,7 @@ pub mod changes;
 pub mod members;
 pub mod memory;
 pub mod node;
+pub mod plan;
 pub mod policy;
 pub mod prefix;
 pub mod shards;

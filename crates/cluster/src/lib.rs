@@ -5,3 +5,4 @@
 
 pub mod doctor;
 pub mod documents;
+pub mod plan;

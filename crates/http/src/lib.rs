@@ -67,5 +67,4 @@ pub use options::{Certificates, Options};
 pub use page::{Denial, Page};
 pub use peer::Peer;
 pub use pipe::Pipe;
-pub use plan::WATCH_MAX;
 pub use server::Server;

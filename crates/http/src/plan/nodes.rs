@@ -3,7 +3,6 @@
 //! The messages are [forwarded](crate::server::relay) HTTP requests, so each member checks the
 //! user's permissions itself, and an older version responds with status 404.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,20 +13,16 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use quorate_api::namespace::Namespaces;
-use quorate_api::prefix::{Prefix, PrefixSet};
-use quorate_api::traffic::OBSERVERS_MAX;
+use quorate_api::traffic::{OBSERVERS_MAX, Observed, Observer};
 use quorate_api::{CommandId, Status};
+use quorate_cluster::plan::{
+    EncodedTables, Layouts, Recorder, Summary, Visibility, WATCH_MAX, Watched,
+};
 use quorate_env::Env;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::WATCH_MAX;
-use super::recorder::{Recorder, Visibility};
-use super::rules::Rules;
-use super::summary::Summary;
-use crate::binary::Binary;
 use crate::client::{Client, LARGE_BYTES, Through};
 use crate::error::{Problem, ProblemKind};
 use crate::server::relay;
@@ -42,23 +37,21 @@ const CONCURRENT_MAX: usize = 8;
 
 #[derive(Debug, Deserialize, Serialize)]
 enum Message {
-    Start { id: u64, duration: Duration, is_sharded: bool, tables: Box<[Binary; 3]> },
+    Start { id: u64, duration: Duration, is_sharded: bool, tables: EncodedTables },
     Finish { id: u64 },
 }
 
-fn encode(rules: &Rules) -> Box<[Binary; 3]> {
-    let caches = Vec::from_iter(rules.caches.iter().map(|(prefix, ())| prefix.clone()));
-    let tables = [rules.current.encode(), rules.future.encode(), Prefix::encode_all(&caches)];
-    Box::new(tables.map(|bytes| Binary(bytes.into())))
+/// A recorder that is attached to this node's traffic.
+struct Attached {
+    recorder: Recorder,
+    /// Dropping this guard ends the task that would remove an abandoned recorder.
+    _expiry_guard: oneshot::Receiver<()>,
 }
 
-fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<Rules> {
-    Some(Rules {
-        is_sharded,
-        current: Namespaces::decode(&current.0)?,
-        future: Namespaces::decode(&future.0)?,
-        caches: PrefixSet::new(Prefix::decode_all(&caches.0)?.into_iter().map(|it| (it, ())))?,
-    })
+impl Observer for Attached {
+    fn observe(&mut self, request: Observed<'_>) {
+        self.recorder.observe(request);
+    }
 }
 
 /// Checks the permission to watch, and returns what the user may see about other clients.
@@ -100,12 +93,11 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
     match *message {
         Message::Start { id, duration, is_sharded, ref tables } => {
             let env = env_of(client)?;
-            let rules = decode(is_sharded, tables)
+            let layouts = Layouts::decode(is_sharded, tables)
                 .ok_or_else(|| Problem::bad("The namespaces of the watch are invalid."))?;
             let (mut attached, guard) = oneshot::channel();
-            let mut recorder = Recorder::new(rules, visibility);
-            recorder.expiry_guard.replace(guard);
-            if !client.tap.attach(id, recorder) {
+            let recorder = layouts.into_recorder(visibility);
+            if !client.tap.attach(id, Attached { recorder, _expiry_guard: guard }) {
                 let detail = format!(
                     "The node already runs {OBSERVERS_MAX} watches. Retry when one has ended."
                 );
@@ -115,26 +107,18 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
             let expiry = env.clock.sleep(duration.min(WATCH_MAX) + GRACE);
             env.tasks.spawn(Box::pin(async move {
                 sleep_while_open(expiry, &mut attached).await;
-                drop(tap.detach::<Recorder>(id));
+                drop(tap.detach::<Attached>(id));
             }));
             Ok(Summary::default())
         }
-        Message::Finish { id } => match client.tap.detach::<Recorder>(id) {
-            Some(recorder) => Ok(recorder.summary),
+        Message::Finish { id } => match client.tap.detach::<Attached>(id) {
+            Some(attached) => Ok(attached.recorder.summary),
             None => Err(Problem::new(
                 ProblemKind::Refused,
                 "The node has restarted, or the watch has expired. Watch again.",
             )),
         },
     }
-}
-
-/// The result of watching all members.
-#[derive(Debug, Default)]
-pub(super) struct Watched {
-    pub(super) summary: Summary,
-    /// The members whose traffic is missing, each with the reason.
-    pub(super) unwatched: BTreeMap<String, String>,
 }
 
 /// A message for all members.
@@ -168,15 +152,14 @@ impl Broadcast {
     }
 
     /// Sends the message to the members `names`, and adds the results to `watched`.
-    async fn send_to_all(&self, names: &[String], rules: &Rules, watched: &mut Watched) {
-        let labels = rules.labels();
+    async fn send_to_all(&self, names: &[String], watched: &mut Watched) {
         for chunk in names.chunks(CONCURRENT_MAX) {
             let mut pending = Vec::from_iter(chunk.iter().map(|it| (it, Box::pin(self.send(it)))));
             poll_fn(|cx| {
                 pending.retain_mut(|(name, sending)| {
                     match sending.as_mut().poll(cx) {
                         Poll::Pending => return true,
-                        Poll::Ready(Ok(summary)) => watched.summary.merge(&labels, summary),
+                        Poll::Ready(Ok(summary)) => watched.add(summary),
                         Poll::Ready(Err(why)) => {
                             watched.unwatched.insert(String::clone(name), why);
                         }
@@ -196,7 +179,7 @@ pub(super) fn watch(
     client: &Arc<Client>,
     mut head: Parts,
     status: &Status,
-    rules: Rules,
+    layouts: &Layouts,
     duration: Duration,
 ) -> Result<oneshot::Receiver<Watched>, Problem> {
     let env = env_of(client)?;
@@ -212,21 +195,21 @@ pub(super) fn watch(
         })
     };
     let id = env.rng.next_u64();
-    let tables = encode(&rules);
-    let start = broadcast(Message::Start { id, duration, is_sharded: rules.is_sharded, tables })?;
+    let (is_sharded, tables) = (layouts.is_sharded(), layouts.encode());
+    let start = broadcast(Message::Start { id, duration, is_sharded, tables })?;
     let finish = broadcast(Message::Finish { id })?;
     let mut names = Vec::from_iter(status.members.iter().map(|member| member.id.clone()));
     let clock = Arc::clone(&env.clock);
+    let mut watched = Watched::new(layouts, duration);
     let (mut sender, receiver) = oneshot::channel();
     env.tasks.spawn(Box::pin(async move {
-        let mut watched = Watched::default();
-        start.send_to_all(&names, &rules, &mut watched).await;
+        start.send_to_all(&names, &mut watched).await;
         names.retain(|name| !watched.unwatched.contains_key(name));
         // An incomplete watch proves nothing, so the user need not wait for its end.
         if watched.unwatched.is_empty() {
             sleep_while_open(clock.sleep(duration), &mut sender).await;
         }
-        finish.send_to_all(&names, &rules, &mut watched).await;
+        finish.send_to_all(&names, &mut watched).await;
         // Sending fails only if the client has disconnected.
         drop(sender.send(watched));
     }));

@@ -6,8 +6,8 @@ use quorate_api::duration::{MILLISECOND, SECOND, parse, show};
 use quorate_api::prefix::Prefix;
 use quorate_client::http::Server;
 use quorate_client::progress;
+use quorate_cluster::plan::WATCH_MAX;
 use quorate_env::Env;
-use quorate_http::WATCH_MAX;
 use serde_json::{Value, json};
 
 use super::changes::plain;

@@ -84,8 +84,10 @@ pub(super) struct Row {
     pub(super) prevents_spreading: Option<String>,
 }
 
+/// The traffic of one node, or of several nodes. Nodes of different versions exchange summaries as
+/// JSON, so a new field needs a default, and no field can be removed.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub(super) struct Summary {
+pub struct Summary {
     /// Sorted by label.
     pub(super) rows: Vec<Row>,
     pub(super) has_overflowed: bool,

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::namespace::Namespaces;
 use quorate_api::scope::{CrossSlot, FullScope, is_divided};
 use quorate_api::traffic::{Observed, Observer, Origin, ScriptRun};
-use tokio::sync::oneshot;
 
 use super::labels::Labels;
 use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
@@ -18,9 +17,11 @@ const PIPELINES_MAX: usize = 4096;
 
 /// The details of other clients that the watching user may see, as for MONITOR.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Visibility {
-    pub(super) clients: bool,
-    pub(super) users: bool,
+pub struct Visibility {
+    /// True if the user may see the addresses, names and libraries of clients.
+    pub clients: bool,
+    /// True if the user may see the names of other users.
+    pub users: bool,
 }
 
 #[derive(Debug)]
@@ -30,16 +31,16 @@ struct LastWrite {
     key: String,
 }
 
+/// The observer of one node during one watch.
 #[derive(Debug)]
-pub(super) struct Recorder {
+pub struct Recorder {
     rules: Rules,
     labels: Labels,
     spread_caches: Namespaces,
     visibility: Visibility,
     last_writes: BTreeMap<u64, LastWrite>,
-    pub(super) summary: Summary,
-    /// Dropping the recorder ends the task that would remove an abandoned recorder.
-    pub(super) expiry_guard: Option<oneshot::Receiver<()>>,
+    /// The requests that were observed so far.
+    pub summary: Summary,
 }
 
 fn printable(bytes: &[u8]) -> String {
@@ -120,7 +121,6 @@ impl Recorder {
             visibility,
             last_writes: BTreeMap::new(),
             summary: Summary::default(),
-            expiry_guard: None,
         }
     }
 

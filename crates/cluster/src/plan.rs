@@ -1,0 +1,124 @@
+//! Plans splits from the traffic that the nodes have observed (`docs/design/administration.md`).
+//!
+//! ```text
+//!   Layouts ──► a Recorder on each node ──► Summary ──► Watched ──► Plan
+//! ```
+
+mod labels;
+mod proposals;
+mod recorder;
+mod report;
+mod rules;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::namespace::Namespaces;
+use quorate_api::prefix::{Prefix, PrefixSet};
+use quorate_api::shards::ShardMap;
+
+pub use self::recorder::{Recorder, Visibility};
+use self::rules::Rules;
+pub use self::summary::Summary;
+use crate::documents::binary::Binary;
+use crate::documents::plan::Plan;
+
+/// The longest watch of traffic. Watching slows every request down.
+pub const WATCH_MAX: Duration = Duration::from_secs(3600);
+
+/// A planned change of the namespaces. The default value changes nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Change<'a> {
+    /// The prefixes of the namespace, or none for the default namespace.
+    pub prefixes: &'a [Prefix],
+    /// True if the namespace will be spread by hash slots.
+    pub spreads: bool,
+}
+
+/// The layouts before and after a [`Change`], under which a watch routes each request.
+#[derive(Clone, Debug)]
+pub struct Layouts(Rules);
+
+/// The current namespaces, the future namespaces and the cache list, as nodes exchange them.
+pub type EncodedTables = Box<[Binary; 3]>;
+
+impl Layouts {
+    /// Applies `change` to the cluster's `map`.
+    ///
+    /// # Errors
+    /// The change is impossible.
+    pub fn new(map: &ShardMap, caches: PrefixSet, change: Change<'_>) -> Result<Self, String> {
+        let mut rules = Rules::new(map, caches);
+        let namespace = rules.separate(change.prefixes)?;
+        if change.spreads {
+            rules.future = rules.future.with_spread(namespace);
+        }
+        Ok(Self(rules))
+    }
+
+    /// Returns true if the cluster already has shards.
+    pub fn is_sharded(&self) -> bool {
+        self.0.is_sharded
+    }
+
+    /// Encodes the tables for another node.
+    pub fn encode(&self) -> EncodedTables {
+        let Rules { current, future, caches, .. } = &self.0;
+        let caches = Vec::from_iter(caches.iter().map(|(prefix, ())| prefix.clone()));
+        let tables = [current.encode(), future.encode(), Prefix::encode_all(&caches)];
+        Box::new(tables.map(|bytes| Binary(bytes.into())))
+    }
+
+    /// Reads what [`Layouts::encode`] wrote.
+    pub fn decode(is_sharded: bool, [current, future, caches]: &[Binary; 3]) -> Option<Self> {
+        let caches = Prefix::decode_all(&caches.0)?.into_iter().map(|prefix| (prefix, ()));
+        Some(Self(Rules {
+            is_sharded,
+            current: Namespaces::decode(&current.0)?,
+            future: Namespaces::decode(&future.0)?,
+            caches: PrefixSet::new(caches)?,
+        }))
+    }
+
+    /// Returns the observer for the requests of one node.
+    pub fn into_recorder(self, visibility: Visibility) -> Recorder {
+        Recorder::new(self.0, visibility)
+    }
+}
+
+/// The traffic that all nodes have observed during one watch.
+#[derive(Debug)]
+pub struct Watched {
+    labels: labels::Labels,
+    duration: Duration,
+    summary: Summary,
+    /// The members whose traffic is missing, each with the reason.
+    pub unwatched: BTreeMap<String, String>,
+}
+
+impl Watched {
+    /// Starts the result of a watch that lasts for `duration`.
+    pub fn new(layouts: &Layouts, duration: Duration) -> Self {
+        let labels = layouts.0.labels();
+        Self { labels, duration, summary: Summary::default(), unwatched: BTreeMap::new() }
+    }
+
+    /// Adds the summary of one node.
+    pub fn add(&mut self, summary: Summary) {
+        self.summary.merge(&self.labels, summary);
+    }
+
+    /// Reports the requests that the watched change would break.
+    pub fn check(&self) -> Plan {
+        report::plan(self, &[])
+    }
+
+    /// Proposes splits of the cluster with the shard map `map`.
+    pub fn propose(&mut self, map: &ShardMap) -> Plan {
+        let groups = proposals::propose(&mut self.summary, &self.labels, map);
+        report::plan(self, &groups)
+    }
+}

@@ -1,0 +1,69 @@
+//! Converts the result of a watch into the document that the operator sees.
+
+use quorate_api::duration;
+use quorate_api::prefix::Prefix;
+
+use super::Watched;
+use super::proposals::{GROUPS_MAX, Group};
+use super::summary::{ClientInfo, Example};
+use crate::documents::plan::{self, BrokenRequest, Client, Plan, Unwatched};
+use crate::documents::prefix::Prefixes;
+
+pub(super) fn plan(watched: &Watched, groups: &[Group]) -> Plan {
+    let broken = Vec::from_iter(watched.summary.broken_requests().iter().map(broken_request));
+    let is_safe = broken.is_empty() && watched.unwatched.is_empty();
+    let group = |group: &Group| plan::Group {
+        prefixes: Prefixes(group.prefixes.clone()),
+        text: Prefix::describe_all(&group.prefixes),
+        requests: group.requests,
+        writes: group.writes,
+        clients: group.clients.iter().map(client).collect(),
+        command: if is_safe { group.command.clone() } else { None },
+        note: group.note.clone(),
+    };
+    let unwatched = watched.unwatched.clone().into_iter();
+    Plan {
+        watch_ms: u64::try_from(watched.duration.as_millis()).unwrap_or(u64::MAX),
+        groups: groups.iter().map(group).collect(),
+        broken,
+        unwatched: unwatched.map(|(node, reason)| Unwatched { node, reason }).collect(),
+        warnings: warnings(watched, groups),
+    }
+}
+
+fn client(info: &ClientInfo) -> Client {
+    let ClientInfo { addr, name, user, library } = info.clone();
+    Client { addr, name, user, library, text: info.to_string() }
+}
+
+fn broken_request(example: &Example) -> BrokenRequest {
+    BrokenRequest {
+        client: example.client.as_ref().map(client),
+        command: example.command.clone(),
+        keys: example.keys.clone(),
+        text: example.to_string(),
+    }
+}
+
+fn warnings(watched: &Watched, groups: &[Group]) -> Vec<String> {
+    let summary = &watched.summary;
+    let mut all = Vec::new();
+    if summary.rows.is_empty() {
+        all.push("No request used a key. Watch while the applications are running.".to_owned());
+    }
+    if summary.has_overflowed && !groups.is_empty() {
+        let text = "There were too many prefixes, so the plan has only databases and caches.";
+        all.push(text.to_owned());
+    }
+    if groups.len() == GROUPS_MAX {
+        all.push(format!("The plan is limited to the {GROUPS_MAX} busiest groups."));
+    }
+    if let Some(example) = &summary.reordered {
+        all.push(format!("After the split, some writes can take effect in any order: {example}."));
+    }
+    all.push(format!(
+        "A watch of {} can miss rare requests, such as those of a nightly job.",
+        duration::show(watched.duration)
+    ));
+    all
+}
