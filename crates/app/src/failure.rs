@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_api::acl::MissingPermission;
 use quorate_api::versioned::Refusal;
 use quorate_client::halt::Halt;
+use quorate_client::http::RequestError;
 use quorate_client::{advice, shown};
 
 /// Why a command failed. This also decides its exit code.
@@ -42,6 +43,12 @@ impl Failure {
     /// Anything else.
     pub(crate) fn other(text: impl Into<String>) -> Self {
         Self::Other(text.into())
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        Self::unanswered(error.to_string())
     }
 }
 

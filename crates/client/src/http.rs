@@ -3,6 +3,8 @@
 
 mod cluster;
 mod download;
+mod operation;
+pub mod operations;
 
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 pub use self::cluster::Cluster;
+pub use self::operation::{Done, Operation, RequestError, Response};
 use crate::{Login, Nodes, Visit, advice};
 
 /// A change of members needs a committed entry, or may wait for an election.
@@ -94,15 +97,8 @@ impl Server {
     /// # Errors
     /// There is no answer, or it is not a success; the text gives the reason.
     pub async fn ask(&self, env: &Env, line: &str, body: &Value) -> Result<Value, String> {
-        let asked = tokio::time::timeout(PATIENCE, self.exchange(env, line, body)).await;
-        let answer = match asked {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(text)) => return Err(format!("{}: {text}", self.addr)),
-            Err(_) => {
-                return Err(format!("{}: no response within {} s", self.addr, PATIENCE.as_secs()));
-            }
-        };
-        answer.success().map_err(|text| format!("{}: {text}", self.addr))
+        let response = self.call(env, &Operation::<Done>::new(line, body.clone())).await;
+        response.map(|response| response.json).map_err(|error| error.to_string())
     }
 
     /// As [`Server::ask`], without a time limit, and with whatever the node answers.
@@ -129,14 +125,23 @@ impl Server {
     ) -> Result<Box<dyn Stream>, String> {
         let stream = env.net.connect(&self.addr).await;
         let mut stream = stream.map_err(|error| advice::unreachable(&error))?;
+        self.write_request(&mut stream, line, body).await.map_err(|error| error.to_string())?;
+        Ok(stream)
+    }
+
+    async fn write_request(
+        &self,
+        stream: &mut Box<dyn Stream>,
+        line: &str,
+        body: &Value,
+    ) -> std::io::Result<()> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut request = format!("{line}\r\nHost: {}\r\nConnection: close\r\n", self.addr);
         if let Some(login) = &self.login {
             request.push_str(&login.header());
         }
         request.push_str(&format!("Content-Length: {}\r\n\r\n{body}", body.len()));
-        stream.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
-        Ok(stream)
+        stream.write_all(request.as_bytes()).await
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_api::prefix::Prefix;
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardMap;
-use quorate_client::http::Cluster;
+use quorate_client::http::{Cluster, Operation, Response, operations};
+use quorate_cluster::documents::memory::CacheList;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use serde_json::{Value, json};
 
-use crate::commands::prefixes::{from_json, selected, to_json};
-use crate::commands::shard::changes::{CHANGES, shard_map};
+use crate::commands::prefixes::selected;
+use crate::commands::shard::changes::shard_map;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
@@ -22,7 +22,6 @@ use crate::settings::tool;
 
 /// Longer than a node waits for a leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
-const LIST: &str = "GET /v1/cluster/caches";
 
 /// Runs `cache list`, `cache add` or `cache remove`.
 ///
@@ -36,14 +35,12 @@ pub(crate) fn run(
     let layers = tool::layers(table, flags, Protocol::Http)?;
     let (output, cluster) = (output::chosen(&layers)?, tool::http(&layers)?);
     Executor::new()?.run(async {
-        let (line, body) = match table.name {
-            "cache list" => (LIST, Value::Null),
-            "cache add" => {
-                ("POST /v1/cluster/caches/add", json!({ "prefixes": to_json(&selected(&layers)?) }))
-            }
+        let operation = match table.name {
+            "cache list" => operations::caches(),
+            "cache add" => operations::add_caches(&selected(&layers)?),
             _ => return remove(&cluster, &layers, output, out).await,
         };
-        show(&ask(&cluster, line, &body).await?, output, out)
+        show(&ask(&cluster, &operation).await?, output, out)
     })
 }
 
@@ -54,7 +51,7 @@ async fn remove(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let (removed, confirmation) = (selected(layers)?, Confirmation::of(layers)?);
-    let mut left = prefixes_in(&ask(cluster, LIST, &Value::Null).await?)?;
+    let mut left = ask(cluster, &operations::caches()).await?.document.prefixes.0;
     // After a typing error, the operator would believe that the keys are protected.
     if let Some(unlisted) = removed.iter().find(|prefix| !left.contains(prefix)) {
         return Err(Failure::other(format!(
@@ -68,7 +65,7 @@ async fn remove(
     } else {
         format!("Eviction will be limited to {}.", Prefix::describe_all(&left))
     }];
-    let map = shard_map(&ask(cluster, CHANGES, &Value::Null).await?)?;
+    let map = shard_map(&cluster.call_any(&operations::changes(), TIMEOUT).await?.document)?;
     let is_still_listed =
         |prefix: &Prefix| left.iter().any(|it| it.matches(prefix.db(), prefix.bytes()));
     let spread = removed.iter().find(|prefix| is_spread(&map, prefix) && !is_still_listed(prefix));
@@ -94,8 +91,7 @@ async fn remove(
         }
         Confirmation::Interactive | Confirmation::Unattended => false,
     };
-    let body = json!({ "prefixes": to_json(&removed), "force": force });
-    show(&ask(cluster, "POST /v1/cluster/caches/remove", &body).await?, output, out)
+    show(&ask(cluster, &operations::remove_caches(&removed, force)).await?, output, out)
 }
 
 /// Returns true if any key with `prefix` is routed by its hash slot.
@@ -105,27 +101,27 @@ fn is_spread(map: &ShardMap, prefix: &Prefix) -> bool {
     map.count() > 0 && table.under(prefix.db(), prefix.bytes()).into_iter().any(has_slots)
 }
 
-async fn ask(cluster: &Cluster, line: &str, body: &Value) -> Result<Value, Failure> {
-    let answer = cluster.ask_any(line, body, TIMEOUT).await.map_err(Failure::unanswered)?;
-    if answer.status == 404 {
-        return Err(Failure::other(
+async fn ask(
+    cluster: &Cluster,
+    operation: &Operation<CacheList>,
+) -> Result<Response<CacheList>, Failure> {
+    match cluster.call_any(operation, TIMEOUT).await {
+        Err(error) if error.has_status(404) => Err(Failure::other(
             "the node does not support a cache list: upgrade all members to version 0.5.0 or later",
-        ));
+        )),
+        result => Ok(result?),
     }
-    answer.success().map_err(Failure::other)
 }
 
-fn prefixes_in(response: &Value) -> Result<Vec<Prefix>, Failure> {
-    response.get("prefixes").and_then(from_json).ok_or_else(|| {
-        Failure::other("the response contains no cache list: check that --addr is a Quorate node")
-    })
-}
-
-fn show(response: &Value, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
-    let prefixes = prefixes_in(response)?;
+fn show(
+    response: &Response<CacheList>,
+    output: Output,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     if output == Output::Json {
-        return Ok(writeln!(out, "{response:#}")?);
+        return Ok(writeln!(out, "{:#}", response.json)?);
     }
+    let prefixes = &response.document.prefixes.0;
     if prefixes.is_empty() {
         writeln!(out, "The cache list is empty, so the eviction policy applies to all keys.")?;
     } else {
@@ -134,7 +130,7 @@ fn show(response: &Value, output: Output, out: &mut dyn Write) -> Result<(), Fai
     for prefix in prefixes {
         writeln!(out, "  {prefix}")?;
     }
-    if response.get("policy").and_then(Value::as_str) == Some("noeviction") {
+    if response.document.policy == "noeviction" {
         writeln!(
             out,
             "Eviction is disabled (noeviction). To enable it, run `quorate config set \

@@ -8,17 +8,20 @@ mod shards;
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_api::duration;
-use quorate_client::Nodes;
-use quorate_client::http::{Server, segment};
+use quorate_api::{Caution, duration};
+use quorate_client::http::{Done, Operation, Response, Server, operations};
 use quorate_client::progress::{Progress, Unit};
+use quorate_cluster::documents::members::{Member, Membership};
+use quorate_cluster::documents::node::Node;
+use quorate_cluster::documents::shards::ShardList;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
-use crate::commands::shard::changes::{self, CHANGES};
-use crate::commands::shard::{SHARD_VOTER, voting_shards};
+use crate::commands::shard::SHARD_VOTER;
+use crate::commands::shard::changes::{self, Watch};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
@@ -30,20 +33,21 @@ use crate::settings::{self, tls, tool};
 
 /// How often a member that is catching up is checked.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
-/// If a node does not answer within this time, another one is asked.
-const ANSWERED: Duration = Duration::from_secs(5);
 /// If a member makes no progress for this long, the command stops waiting. The member may still
 /// catch up.
 pub(super) const STALLED: Duration = Duration::from_secs(60);
 
-pub(super) const MEMBERS: &str = "GET /v1/cluster/members";
+/// A member that is missing fewer entries than this has caught up.
+const CAUGHT_UP_LAG: u64 = 256;
 
 /// The request that a command makes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 struct Order {
-    /// The HTTP method and path.
-    line: String,
-    body: Value,
+    operation: Operation<Done>,
+    /// The member that the command removes.
+    removes: Option<String>,
+    /// The address of the node that replaces a member.
+    successor: Option<String>,
     /// The message when it is done.
     done: String,
     /// What must happen before it is done.
@@ -63,11 +67,28 @@ enum Until {
     Yields(String),
 }
 
+impl Order {
+    fn new(operation: Operation<Done>, done: String, until: Option<Until>) -> Self {
+        Self { operation, removes: None, successor: None, done, until }
+    }
+}
+
 impl Until {
     fn member(&self) -> &str {
         let (Self::Votes(name) | Self::Follows(name) | Self::Succeeds(name) | Self::Yields(name)) =
             self;
         name
+    }
+
+    /// Returns true if the wait for `member` is over. `follows` is true once it has caught up.
+    fn is_reached(&self, member: &Member, follows: bool) -> bool {
+        match self {
+            Self::Succeeds(_) if member.stays_learner() => follows,
+            // When a node replaces the only voter, it gets its vote first, and then the old one
+            // leaves.
+            Self::Votes(_) | Self::Succeeds(_) => member.voter && member.replaces.is_none(),
+            Self::Follows(_) | Self::Yields(_) => follows,
+        }
     }
 }
 
@@ -105,7 +126,8 @@ pub(crate) fn run(
         }
         let Some(order) = order else { return list(&env, &server, &advice, output, out).await };
         if confirmation.shows_consequences() {
-            let consequences = consequences::of(&env, &server, &layers, &order.body).await?;
+            let successor = order.successor.as_deref();
+            let consequences = consequences::of(&env, &server, &layers, successor).await?;
             if confirmation == Confirmation::DryRun {
                 return show_dry_run(&consequences, output, out);
             }
@@ -117,88 +139,76 @@ pub(crate) fn run(
 
 /// The address at which the other members reach `member`.
 async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, Failure> {
-    let view = server.ask(env, MEMBERS, &Value::Null).await;
-    let view = view.map_err(Failure::unanswered)?;
-    let unknown = || Failure::other(format!("no member has the name or address {member:?}"));
-    let addr = find(&view, member).ok_or_else(unknown)?["peer_addr"].as_str();
-    addr.filter(|addr| !addr.is_empty()).map(str::to_owned).ok_or_else(|| {
-        Failure::other(format!(
+    let view = server.call(env, &operations::members()).await?.document;
+    let addr = &require(&view, member)?.peer_addr;
+    if addr.is_empty() {
+        return Err(Failure::other(format!(
             "the address of {member} is not known; specify the address of the replacement node"
-        ))
-    })
+        )));
+    }
+    Ok(addr.clone())
+}
+
+fn require<'a>(view: &'a Membership, name: &str) -> Result<&'a Member, Failure> {
+    let unknown = || Failure::other(format!("no member has the name or address {name:?}"));
+    view.find(name).ok_or_else(unknown)
 }
 
 /// The request that a command makes. `None`: it only shows the members, or it needs `at`, the
 /// address of the member that it names.
 fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> {
-    let word =
-        |name: &str| layers.get(name).map_or_else(String::new, |given| given.text.to_owned());
     let addr = |name: &str| {
         layers.require(name, settings::other_node, "specify the address of the new node")
     };
-    let force = || layers.is_on("force").map(|on| if on { "?force=true" } else { "" });
+    let caution = if layers.is_on("force")? { Caution::Force } else { Caution::KeepMajority };
     let waits = !layers.is_on("no-wait").unwrap_or_default();
-    let with_id = |mut body: Value| {
-        if let (Some(given), Some(map)) = (layers.get("id"), body.as_object_mut()) {
-            drop(map.insert("id".to_owned(), given.text.into()));
-        }
-        body
-    };
-    let member = word("member");
-    let path = |action: &str| format!("/v1/cluster/members/{}{action}", segment(&member));
+    let id = layers.get("id").map(|given| given.text);
+    let member = layers.get("member").map_or("", |given| given.text);
     let command = layers.table.name.split(' ').nth(1).unwrap_or_default();
     Ok(Some(match command {
         "add" => {
             let (node, learner) = (addr("node")?, layers.is_on("learner")?);
             let until =
                 if learner { Until::Follows(node.clone()) } else { Until::Votes(node.clone()) };
-            Order {
-                line: "POST /v1/cluster/members".to_owned(),
-                body: with_id(json!({ "addr": node, "learner": learner })),
-                done: format!("{node} is a member"),
-                until: waits.then_some(until),
-            }
+            let operation = operations::add_member(&node, id, learner);
+            Order::new(operation, format!("{node} is a member"), waits.then_some(until))
         }
         "replace" => {
             let Some(node) = layers.parse("with", settings::other_node)?.or(at) else {
                 return Ok(None);
             };
-            Order {
-                line: format!("POST {}", path("/replace")),
-                body: with_id(json!({ "addr": node })),
-                done: format!("{node} takes the place of {member}"),
-                until: waits.then_some(Until::Succeeds(node)),
-            }
+            let order = Order::new(
+                operations::replace_member(member, &node, id),
+                format!("{node} takes the place of {member}"),
+                waits.then(|| Until::Succeeds(node.clone())),
+            );
+            Order { successor: Some(node), ..order }
         }
-        "promote" => Order {
-            line: format!("POST {}", path("/promote")),
-            body: Value::Null,
-            done: format!("{member} {} a vote", if waits { "has" } else { "will get" }),
-            until: waits.then(|| Until::Votes(member.clone())),
-        },
-        "demote" => Order {
-            line: format!("POST {}{}", path("/demote"), force()?),
-            body: Value::Null,
-            done: format!("{member} is a learner"),
-            until: force()?.is_empty().then(|| Until::Yields(member.clone())),
-        },
-        "remove" => Order {
-            line: format!("DELETE {}{}", path(""), force()?),
-            body: Value::Null,
-            done: format!("{member} is no longer a member, and stops automatically"),
-            until: None,
-        },
-        "transfer" => Order {
-            line: "POST /v1/cluster/transfer".to_owned(),
-            body: if member == "any" { Value::Null } else { json!({ "to": member }) },
-            // This is also true if the member was the leader before.
-            done: if member == "any" {
-                "leadership was handed over".to_owned()
-            } else {
-                format!("{member} leads")
-            },
-            until: None,
-        },
+        "promote" => Order::new(
+            operations::promote_member(member),
+            format!("{member} {} a vote", if waits { "has" } else { "will get" }),
+            waits.then(|| Until::Votes(member.to_owned())),
+        ),
+        "demote" => Order::new(
+            operations::demote_member(member, caution),
+            format!("{member} is a learner"),
+            (caution != Caution::Force).then(|| Until::Yields(member.to_owned())),
+        ),
+        "remove" => {
+            let done = format!("{member} is no longer a member, and stops automatically");
+            let order = Order::new(operations::remove_member(member, caution), done, None);
+            Order { removes: Some(member.to_owned()), ..order }
+        }
+        "transfer" if member == "any" => {
+            let done = "leadership was handed over".to_owned();
+            Order::new(operations::transfer_leadership(None), done, None)
+        }
+        // The message is also true if the member was the leader before.
+        "transfer" => Order::new(
+            operations::transfer_leadership(Some(member)),
+            format!("{member} leads"),
+            None,
+        ),
         _ => return Ok(None),
     }))
 }
@@ -211,27 +221,26 @@ async fn carry_out(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut others = Vec::new();
-    // Asked first, because the node at `server` may be the one that will be removed.
-    let before = view(env, server, MEMBERS, &mut others).await;
-    let removed = losing_vote.filter(|_| order.line.starts_with("DELETE"));
-    let removed = removed.and_then(|member| find(&before, member));
-    let has_shards =
-        (order.until.is_some() || removed.is_some()) && shards::are_there(env, server).await;
-    let asking = server.ask(env, &order.line, &order.body);
-    match removed.filter(|_| has_shards) {
-        Some(member) => shards::empty(env, server, others.clone(), member, asking).await?,
-        None => drop(asking.await.map_err(Failure::unanswered)?),
+    let mut watch = Watch { env, server, others: Vec::new() };
+    // Read the members first, because the node at `server` may be the one that will be removed.
+    let before = watch.members().await;
+    let removed = before.as_ref().zip(order.removes.as_ref()).and_then(|(it, name)| it.find(name));
+    let waits_for_shards =
+        (order.until.is_some() || removed.is_some()) && shards::must_wait(env, server).await?;
+    let asking = async { server.call(env, &order.operation).await.map(drop) };
+    match removed.filter(|_| waits_for_shards) {
+        Some(member) => shards::empty(&mut watch, member, asking).await?,
+        None => asking.await?,
     }
     let otherwise = match &order.until {
         None | Some(Until::Yields(_)) => None,
-        Some(until) => wait(env, server, &mut others, until).await?,
+        Some(until) => wait(&mut watch, until).await?,
     };
-    if let Some(until) = order.until.as_ref().filter(|_| has_shards) {
-        shards::wait(env, server, others, until.member()).await?;
+    if let Some(until) = order.until.as_ref().filter(|_| waits_for_shards) {
+        shards::wait(&mut watch, until.member()).await?;
     }
     let done = otherwise.as_ref().unwrap_or(&order.done);
-    let warning = losing_vote.and_then(|member| voters_left(&before, member));
+    let warning = before.zip(losing_vote).and_then(|(view, member)| voters_left(&view, member));
     match (output, warning) {
         (Output::Table, None) => writeln!(out, "{done}")?,
         (Output::Table, Some(warning)) => writeln!(out, "{done}\n\n{warning}")?,
@@ -244,9 +253,9 @@ async fn carry_out(
 }
 
 /// A warning if the cluster in `view` survives no failure once `member` has lost its vote.
-fn voters_left(view: &Value, member: &str) -> Option<String> {
-    find(view, member).filter(|it| it["voter"] == true && !has_spare(view))?;
-    let left = match members(view).filter(|it| it["voter"] == true).count() {
+fn voters_left(view: &Membership, member: &str) -> Option<String> {
+    view.find(member).filter(|it| it.voter && !has_spare(view))?;
+    let left = match view.voters().count() {
         3 => "Two voters are left, and both are needed",
         2 => "One voter is left",
         _ => return None,
@@ -257,100 +266,70 @@ fn voters_left(view: &Value, member: &str) -> Option<String> {
 }
 
 /// True if the policy has a member to which it can give a vote.
-fn has_spare(view: &Value) -> bool {
-    let Some(policy) = policy::of(view) else { return false };
-    let may_vote = |it: &Value| policy.may_vote_in(it["zone"].as_str().unwrap_or_default());
-    members(view).any(|it| it["spare"] == true && it["alive"] == true && may_vote(it))
+fn has_spare(view: &Membership) -> bool {
+    let Some(policy) = view.known_policy() else { return false };
+    view.members.iter().any(|it| it.spare && it.alive && policy.may_vote_in(it.zone_name()))
 }
 
-fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
-    let fits =
-        |it: &&Value| it["id"] == member || it["addr"] == member || it["peer_addr"] == member;
-    // A successor may have the address of the member that it replaces, and has a higher number.
-    view["members"].as_array()?.iter().rfind(fits)
-}
-
-/// The answer of the node at `server` to `line`. If it gives none, another member is asked; null if
-/// none answers. Each list of members updates `others`, their addresses.
-pub(super) async fn view(
-    env: &Env,
-    server: &Server,
-    line: &str,
-    others: &mut Vec<String>,
-) -> Value {
-    let nodes = Nodes::new(std::iter::once(server.addr.clone()).chain(others.clone()).collect());
-    let visit = async |addr: &str| {
-        let server = Server { addr: addr.to_owned(), login: server.login.clone() };
-        let asked = server.ask(env, line, &Value::Null);
-        let late = |_| Err("the request timed out".to_owned());
-        tokio::time::timeout(ANSWERED, asked).await.unwrap_or_else(late).into()
-    };
-    let Ok(view) = nodes.on_any(visit).await else { return Value::Null };
-    if line == MEMBERS {
-        *others =
-            members(&view).filter_map(|it| it.get("addr")?.as_str().map(str::to_owned)).collect();
+/// Returns a message if `member` has caught up, but the policy keeps it out of the root's voters.
+async fn kept_as_spare(watch: &Watch<'_>, member: &Member, name: &str) -> Option<String> {
+    if !member.spare || member.replaces.is_some() {
+        return None;
     }
-    view
+    // Nodes that report spares also serve this route. After a failure, the caller tries again.
+    let listed = watch.view(&operations::shards()).await?;
+    Some(if listed.voting_shards(&member.id).is_empty() {
+        format!("{name} is a spare: it votes when the policy needs it")
+    } else {
+        format!("{name} votes in shards, but not in the root group")
+    })
 }
 
 /// Waits until a member has what it should get, and shows the progress. Returns a message if the
 /// policy has given it something else.
-async fn wait(
-    env: &Env,
-    server: &Server,
-    others: &mut Vec<String>,
-    until: &Until,
-) -> Result<Option<String>, Failure> {
-    let name = until.member();
-    let (mut told, mut moved_at) = (Value::Null, env.clock.now());
+async fn wait(watch: &mut Watch<'_>, until: &Until) -> Result<Option<String>, Failure> {
+    let (env, name) = (watch.env, until.member());
+    let (mut last_state, mut moved_at) = (None, env.clock.now());
     let mut progress = Progress::new();
     loop {
         // There may be no answer while leadership moves.
-        let view = view(env, server, MEMBERS, others).await;
-        let member = find(&view, name).cloned().unwrap_or_default();
-        let (view, member) = (&view, &member);
-        let (last, matched) = (view["last"].as_u64(), member["matched"].as_u64());
-        let follows =
-            last.zip(matched).is_some_and(|(last, matched)| matched > 0 && matched + 256 > last);
-        let done = match until {
-            Until::Succeeds(_) if member["wish"] == "learner" => follows,
-            // When a node replaces the only voter, it gets its vote first, and then the old one
-            // leaves.
-            Until::Votes(_) | Until::Succeeds(_) => {
-                member["voter"] == true && member["replaces"].is_null()
+        let view = watch.members().await.unwrap_or_default();
+        let mut state = None;
+        if let Some(member) = view.find(name) {
+            let follows = member.matched > 0 && member.matched + CAUGHT_UP_LAG > view.last;
+            if until.is_reached(member, follows) {
+                return Ok(None);
             }
-            Until::Follows(_) | Until::Yields(_) => follows,
-        };
-        if done {
-            return Ok(None);
-        }
-        if follows && member["spare"] == true && member["replaces"].is_null() {
-            if !voting_shards(&shards::list(env, server).await, &member["id"]).is_empty() {
-                return Ok(Some(format!("{name} votes in shards, but not in the root group")));
+            if follows && let Some(message) = kept_as_spare(watch, member, name).await {
+                return Ok(Some(message));
             }
-            return Ok(Some(format!("{name} is a spare: it votes when the policy needs it")));
+            let mut arriving = None;
+            if member.matched == 0 {
+                // Until it has a complete snapshot, only the member itself knows its progress.
+                let node = ask_member(watch, member, &operations::node()).await;
+                arriving = node.and_then(|node| node.snapshot.arriving);
+            }
+            // A successor gets its place in the root only when the shards have given it theirs.
+            let changes = if follows { watch.view(&operations::changes()).await } else { None };
+            let changes = changes.filter(|changes| !changes.machines.is_empty());
+            if let Some(changes) = &changes {
+                progress
+                    .show_with(|| format!("{name} gets its shards; {}", changes::line(changes)));
+            } else if let Some(arriving) = arriving {
+                let what = format!("of a snapshot received by {name}");
+                progress.show(&what, Unit::Bytes, arriving.bytes, arriving.total);
+            } else {
+                progress.show(
+                    &format!("at {name}"),
+                    Unit::Entries,
+                    member.matched,
+                    Some(view.last),
+                );
+            }
+            state = Some((member.matched, arriving, changes.map(|changes| changes.machines)));
         }
-        let arriving = match matched {
-            // Until it has a complete snapshot, only the member itself knows its progress.
-            Some(0) => arriving(env, server, member).await,
-            _ => Value::Null,
-        };
-        let part = |name: &str| arriving.get(name).and_then(Value::as_u64);
-        // A successor gets its place in the root only when the shards have given it theirs.
-        let changes =
-            if follows { self::view(env, server, CHANGES, others).await } else { Value::Null };
-        let sizes = changes.get("machines").filter(|all| all.get(0).is_some());
-        if sizes.is_some() {
-            progress.show_with(|| format!("{name} gets its shards; {}", changes::line(&changes)));
-        } else if let Some(bytes) = part("bytes") {
-            let what = format!("of a snapshot received by {name}");
-            progress.show(&what, Unit::Bytes, bytes, part("total"));
-        } else if let Some(matched) = matched {
-            progress.show(&format!("at {name}"), Unit::Entries, matched, last);
-        }
-        let far = json!([matched, arriving, sizes]);
-        if far != told {
-            (told, moved_at) = (far, env.clock.now());
+        if state != last_state {
+            (last_state, moved_at) = (state, env.clock.now());
         }
         if env.clock.now().since(moved_at) > STALLED {
             return Err(Failure::Other(format!(
@@ -364,35 +343,29 @@ async fn wait(
     }
 }
 
-/// The snapshot that a member is receiving, as it reports it.
-async fn arriving(env: &Env, server: &Server, member: &Value) -> Value {
-    let node = ask_member(env, server, member, "GET /v1/node").await;
-    node.pointer("/snapshot/arriving").cloned().unwrap_or_default()
+/// Sends `operation` to `member` itself. Returns `None` if the member accepts only Redis clients at
+/// its address, or can't be reached from this host.
+async fn ask_member<T: DeserializeOwned>(
+    watch: &Watch<'_>,
+    member: &Member,
+    operation: &Operation<T>,
+) -> Option<T> {
+    let server = Server { addr: member.addr.clone(), login: watch.server.login.clone() };
+    let response = server.call_within(watch.env, operation, PAUSE).await;
+    response.ok().map(|response| response.document)
 }
 
-/// The answer of `member` itself to `line`.
-async fn ask_member(env: &Env, server: &Server, member: &Value, line: &str) -> Value {
-    let Some(addr) = member["addr"].as_str() else { return Value::Null };
-    let server = Server { addr: addr.to_owned(), login: server.login.clone() };
-    let asked = tokio::time::timeout(PAUSE, server.ask(env, line, &Value::Null)).await;
-    // If it accepts only Redis clients at this address, or can't be reached from here, its progress
-    // is not known.
-    asked.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-/// The members as `node` itself knows them, and what is wrong.
-fn as_known_to(node: &Value, trouble: &str) -> (Value, Option<String>) {
-    let view = json!({
-        "members": node["members"], "policy": node["policy"], "seen_by": node["id"],
+/// Returns the members as a node knows them locally, because `trouble` prevents a better view.
+fn as_known_to(node: Response<Node>, trouble: &str) -> Response<Membership> {
+    let Node { id, members, policy, .. } = node.document;
+    let json = json!({
+        "members": node.json.get("members"), "policy": node.json.get("policy"), "seen_by": id,
         "trouble": trouble,
     });
-    let by = text(&node["id"]);
-    (
-        view,
-        Some(format!(
-            "{trouble} The member list shows the local view of {by}, which may be outdated"
-        )),
-    )
+    Response {
+        document: Membership { seen_by: id, members, policy, ..Membership::default() },
+        json,
+    }
 }
 
 async fn list(
@@ -402,26 +375,23 @@ async fn list(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let asked = server.ask(env, MEMBERS, &Value::Null).await;
     // Without a leader it is important to see which members are missing. Then the node's own
     // knowledge is shown.
-    let (mut view, trouble) = match asked {
-        Ok(view) => (view, None),
-        Err(trouble) => match server.ask(env, "GET /v1/node", &Value::Null).await {
-            Ok(node) if members(&node).next().is_some() => as_known_to(&node, &trouble),
-            Ok(_) | Err(_) => return Err(Failure::unanswered(trouble)),
+    let (response, trouble) = match server.call(env, &operations::members()).await {
+        Ok(response) => (response, None),
+        Err(trouble) => match server.call(env, &operations::node()).await {
+            Ok(node) if !node.document.members.is_empty() => {
+                (as_known_to(node, &trouble.to_string()), Some(trouble))
+            }
+            Ok(_) | Err(_) => return Err(trouble.into()),
         },
     };
+    let Response { document: view, json } = response;
     let advice = Vec::from_iter(remedies(&view).iter().map(|text| advice.completed(text)));
     match output {
-        Output::Json => {
-            if let Some(map) = view.as_object_mut() {
-                drop(map.insert("advice".to_owned(), advice.into()));
-            }
-            writeln!(out, "{view:#}")?;
-        }
+        Output::Json => writeln!(out, "{:#}", output::with(json, Some(("advice", advice.into()))))?,
         Output::Table => {
-            for line in lines(&view, &shards::list(env, server).await) {
+            for line in lines(&view, &shards::list(env, server).await?) {
                 writeln!(out, "{line}")?;
             }
             for text in advice {
@@ -429,61 +399,53 @@ async fn list(
             }
         }
     }
-    trouble.map_or(Ok(()), |text| Err(Failure::Other(text)))
+    match trouble {
+        None => Ok(()),
+        Some(trouble) => Err(Failure::Other(format!(
+            "{trouble} The member list shows the local view of {}, which may be outdated",
+            view.seen_by
+        ))),
+    }
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-fn members(view: &Value) -> impl Iterator<Item = &Value> {
-    view["members"].as_array().into_iter().flatten()
-}
-
-fn lines(view: &Value, shards: &Value) -> Vec<String> {
-    let votes_in_shards = |it: &Value| !voting_shards(shards, &it["id"]).is_empty();
-    let name_of = |node: &Value| {
-        members(view)
-            .find(|it| it["node"] == *node)
-            .map_or_else(|| "a member that has left".to_owned(), |it| text(&it["id"]))
+fn lines(view: &Membership, shards: &ShardList) -> Vec<String> {
+    let votes_in_shards = |it: &Member| !shards.voting_shards(&it.id).is_empty();
+    let name_of = |node: u64| {
+        let found = view.members.iter().find(|it| it.node == node);
+        found.map_or("a member that has left", |it| &it.id)
     };
-    let role = |it: &Value| match (it["leader"] == true, it["voter"] == true) {
+    let role = |it: &Member| match (it.leader, it.voter) {
         (true, _) => "leader",
         (false, true) => "follower",
         (false, false) if votes_in_shards(it) => SHARD_VOTER,
-        (false, false) if it["spare"] == true => "spare",
+        (false, false) if it.spare => "spare",
         (false, false) => "learner",
     };
-    let votes = |it: &Value| match &it["replaces"] {
-        _ if it["voter"] == true => "yes".to_owned(),
-        Value::Null if votes_in_shards(it) => "in shards".to_owned(),
-        _ if it["wish"] == "learner" => "no".to_owned(),
-        _ if it["spare"] == true => "when needed".to_owned(),
-        Value::Null => "when caught up".to_owned(),
-        replaces => format!("when caught up, in place of {}", name_of(replaces)),
+    let votes = |it: &Member| match it.replaces {
+        _ if it.voter => "yes".to_owned(),
+        None if votes_in_shards(it) => "in shards".to_owned(),
+        _ if it.stays_learner() => "no".to_owned(),
+        _ if it.spare => "when needed".to_owned(),
+        None => "when caught up".to_owned(),
+        Some(replaced) => format!("when caught up, in place of {}", name_of(replaced)),
     };
-    let row = |it: &Value| {
-        let silent = Duration::from_secs(it["silent_ms"].as_u64().unwrap_or_default() / 1000);
-        let alive = if it["alive"] == true {
-            "yes".to_owned()
-        } else {
-            format!("not for {}", duration::rounded(silent))
-        };
+    let row = |it: &Member| {
+        let silent = duration::rounded(Duration::from_secs(it.silent_ms / 1000));
         vec![
-            text(&it["id"]),
-            text(&it["addr"]),
+            it.id.clone(),
+            it.addr.clone(),
             role(it).to_owned(),
             votes(it),
-            if it["matched"] == 0 { "-".to_owned() } else { text(&it["lag"]) },
-            alive,
+            if it.matched == 0 { "-".to_owned() } else { it.lag.to_string() },
+            if it.alive { "yes".to_owned() } else { format!("not for {silent}") },
         ]
     };
-    let mut rows: Vec<_> = members(view).map(row).collect();
+    let mut rows: Vec<_> = view.members.iter().map(row).collect();
     let mut headings = vec!["ID", "ADDRESS", "ROLE", "VOTES", "BEHIND", "ALIVE"];
-    let zones = Vec::from_iter(members(view).map(|it| it["zone"].as_str().unwrap_or_default()));
+    let zones = Vec::from_iter(view.members.iter().map(Member::zone_name));
     add_zones(&mut headings, &mut rows, &zones);
     let mut lines = table::lines(&headings, &rows);
-    lines.extend(policy::of(view).iter().flat_map(|it| [String::new(), policy::line(it)]));
+    lines.extend(view.known_policy().iter().flat_map(|it| [String::new(), policy::line(it)]));
     lines
 }
 
@@ -501,13 +463,12 @@ pub(crate) fn add_zones(headings: &mut Vec<&str>, rows: &mut [Vec<String>], zone
 const SILENT_MS: u64 = 10_000;
 
 /// Advice about present problems.
-fn remedies(view: &Value) -> Vec<String> {
+fn remedies(view: &Membership) -> Vec<String> {
     let mut advice = Vec::new();
-    let voters = members(view).filter(|it| it["voter"] == true).count();
-    let alive = members(view).filter(|it| it["voter"] == true && it["alive"] == true).count();
+    let voters = view.voters().count();
+    let alive = view.voters().filter(|it| it.alive).count();
     if alive < voters / 2 + 1 {
-        let gone = members(view).filter(|it| it["voter"] == true && it["alive"] != true);
-        let gone: Vec<_> = gone.map(|it| text(&it["id"])).collect();
+        let gone = Vec::from_iter(view.voters().filter(|it| !it.alive).map(|it| it.id.as_str()));
         // Without a majority, the advice below can't be followed.
         return vec![format!(
             "{} can't be reached, so the cluster has no majority of its {voters} voters and can't \
@@ -518,8 +479,8 @@ fn remedies(view: &Value) -> Vec<String> {
         )];
     }
     for is_voter in [true, false] {
-        let silent = members(view).filter(|it| it["silent_ms"].as_u64() > Some(SILENT_MS));
-        let ids = silent.filter(|it| it["voter"] == is_voter).map(|it| text(&it["id"]));
+        let silent = view.members.iter().filter(|it| it.silent_ms > SILENT_MS);
+        let ids = silent.filter(|it| it.voter == is_voter).map(|it| it.id.as_str());
         let ids = Vec::from_iter(ids);
         let Some(id) = ids.first() else { continue };
         let gone = format!("{} can't be reached. If {id} is permanently lost", ids.join(", "));
@@ -528,7 +489,7 @@ fn remedies(view: &Value) -> Vec<String> {
                 "{gone}, a spare automatically replaces it as a voter after the member policy's \
                  timeout"
             )
-        } else if is_voter && policy::of(view).is_some() {
+        } else if is_voter && view.policy.is_some() {
             format!(
                 "{gone}, start a new node with --join; the member policy makes the new node a \
                  voter"
@@ -568,7 +529,7 @@ mod tests {
 
     fn sent(args: &[&str]) -> (String, String) {
         let order = ordered(args).unwrap().unwrap();
-        (order.line, order.body.to_string())
+        (order.operation.line, order.operation.body.to_string())
     }
 
     #[test]
@@ -590,7 +551,7 @@ mod tests {
         for (args, line, body) in cases {
             assert_eq!(sent(args), (line.to_owned(), body.to_owned()), "{args:?}");
         }
-        assert_eq!(ordered(&["list"]).unwrap(), None);
+        assert!(ordered(&["list"]).unwrap().is_none());
         assert!(matches!(ordered(&["add", "h:"]), Err(Failure::Usage(_))));
     }
 
@@ -608,15 +569,24 @@ mod tests {
         }
     }
 
-    fn view() -> Value {
-        let member = |node: u64, voter: bool, silent_ms: u64| {
-            json!({
-                "node": node, "id": format!("n{node}"), "addr": format!("h:{node}"), "voter": voter,
-                "leader": node == 1, "matched": 9, "lag": 0, "alive": silent_ms == 0, "silent_ms": silent_ms,
-                "wish": "vote", "replaces": null,
-            })
-        };
-        json!({ "last": 9, "members": [member(1, true, 0), member(2, true, 0), member(3, true, 12_000)] })
+    pub(super) fn member(node: u64, voter: bool, silent_ms: u64) -> Member {
+        Member {
+            node,
+            id: format!("n{node}"),
+            addr: format!("h:{node}"),
+            voter,
+            leader: node == 1,
+            matched: 9,
+            alive: silent_ms == 0,
+            silent_ms,
+            ..Member::default()
+        }
+    }
+
+    /// Three voters, of which the last is unreachable.
+    pub(super) fn view() -> Membership {
+        let members = vec![member(1, true, 0), member(2, true, 0), member(3, true, 12_000)];
+        Membership { last: 9, members, ..Membership::default() }
     }
 
     #[test]
@@ -626,16 +596,15 @@ mod tests {
         assert!(said.starts_with("n3 can't be reached"), "{said}");
         assert!(said.contains("`quorate member replace n3 HOST:PORT`"), "{said}");
         assert!(said.contains("If one more voter fails"), "{said}");
-        view["members"][2]["silent_ms"] = 0.into();
-        view["members"][2]["alive"] = true.into();
+        view.members[2].silent_ms = 0;
+        view.members[2].alive = true;
         assert_eq!(remedies(&view), Vec::<String>::new());
     }
 
     #[test]
     fn several_silent_members_get_one_advice() {
         let mut view = view();
-        let silent = |id| json!({ "id": id, "voter": false, "alive": false, "silent_ms": 60_000 });
-        view["members"].as_array_mut().unwrap().extend(["n4", "n5"].map(silent));
+        view.members.extend([4, 5].map(|node| member(node, false, 60_000)));
         let said = remedies(&view).join("\n");
         assert!(said.contains("n4, n5 can't be reached"), "{said}");
         assert_eq!(said.matches("quorate member remove").count(), 1, "{said}");
@@ -645,7 +614,7 @@ mod tests {
     fn a_change_that_leaves_fewer_than_three_voters_is_warned_of() {
         let mut view = view();
         assert!(voters_left(&view, "n3").unwrap().starts_with("Two voters are left"));
-        view["members"][2]["voter"] = false.into();
+        view.members[2].voter = false;
         assert_eq!(voters_left(&view, "n3"), None, "a learner has no vote to lose");
         assert!(voters_left(&view, "h:2").unwrap().starts_with("One voter is left"));
     }
@@ -653,8 +622,8 @@ mod tests {
     #[test]
     fn without_a_majority_nobody_is_told_to_replace_a_member() {
         let mut view = view();
-        view["members"][1]["silent_ms"] = 30_000.into();
-        view["members"][1]["alive"] = false.into();
+        view.members[1].silent_ms = 30_000;
+        view.members[1].alive = false;
         let said = remedies(&view).join("\n");
         assert!(
             said.starts_with("n2, n3 can't be reached") && said.contains("quorate recover"),
@@ -666,9 +635,9 @@ mod tests {
     #[test]
     fn a_learner_shows_what_is_to_become_of_it() {
         let mut view = view();
-        view["members"][1]["voter"] = false.into();
-        view["members"][1]["replaces"] = 3.into();
-        let lines = lines(&view, &Value::Null).join("\n");
+        view.members[1].voter = false;
+        view.members[1].replaces = Some(3);
+        let lines = lines(&view, &ShardList::default()).join("\n");
         assert!(lines.contains("learner   when caught up, in place of n3"), "{lines}");
         assert!(lines.contains("follower  yes"), "{lines}");
         assert!(lines.contains("not for 12 s"), "{lines}");

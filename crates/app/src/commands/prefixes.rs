@@ -1,9 +1,7 @@
-//! Converts key prefixes from the flags `--prefix` and `--database`, and to and from JSON.
+//! Reads key prefixes from the flags `--prefix` and `--database`.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_api::limits::{DATABASES, PREFIXES_MAX};
 use quorate_api::prefix::Prefix;
-use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::table::REST_SEPARATOR;
@@ -80,30 +78,6 @@ pub(crate) fn selected(layers: &Layers) -> Result<Vec<Prefix>, Failure> {
     Ok(prefixes)
 }
 
-/// Returns `prefixes` as a list of objects such as `{"database": 0, "prefix": "cache:"}`.
-pub(crate) fn to_json(prefixes: &[Prefix]) -> Value {
-    let object = |prefix: &Prefix| {
-        let bytes = match str::from_utf8(prefix.bytes()) {
-            Ok(text) => json!(text),
-            Err(_) => json!({ "base64": BASE64_STANDARD.encode(prefix.bytes()) }),
-        };
-        json!({ "database": prefix.db(), "prefix": bytes })
-    };
-    prefixes.iter().map(object).collect()
-}
-
-/// Reads a list in the form of [`to_json`]. Returns `None` for any other value.
-pub(crate) fn from_json(list: &Value) -> Option<Vec<Prefix>> {
-    let prefix = |object: &Value| {
-        let bytes = match &object["prefix"] {
-            Value::String(text) => text.clone().into_bytes(),
-            binary => BASE64_STANDARD.decode(binary["base64"].as_str()?).ok()?,
-        };
-        Prefix::new(u8::try_from(object["database"].as_u64()?).ok()?, bytes).ok()
-    };
-    list.as_array()?.iter().map(prefix).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,11 +105,5 @@ mod tests {
         {
             assert_eq!(described(wrong), None, "{wrong}");
         }
-    }
-
-    #[test]
-    fn text_and_binary_prefixes_survive_json() {
-        let prefixes = vec![Prefix::new(0, "é:").unwrap(), Prefix::new(3, [0xff]).unwrap()];
-        assert_eq!(from_json(&to_json(&prefixes)), Some(prefixes));
     }
 }

@@ -6,13 +6,12 @@ use std::time::Duration;
 use quorate_api::prefix::Prefix;
 use quorate_api::quota::{self, QuotaState};
 use quorate_api::size;
-use quorate_client::http::Cluster;
+use quorate_client::http::{RequestError, operations};
+use quorate_cluster::documents::memory::{Quota, QuotaList};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use serde_json::{Value, json};
 
-use crate::commands::prefixes::{from_json, selected, to_json};
-use crate::commands::shard::items;
+use crate::commands::prefixes::selected;
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::{self, Output, table};
@@ -37,59 +36,49 @@ pub(crate) fn run(
         "quota set" => {
             let parse = |text: &str| quota::check(size::parse(text)?);
             let bytes = layers.require("size", parse, "specify a size such as 2gb")?;
-            let body = json!({ "prefixes": to_json(&selected(&layers)?), "quota_bytes": bytes });
-            Some(("POST /v1/cluster/quotas/set", body))
+            Some(operations::set_quota(&selected(&layers)?, bytes))
         }
-        "quota remove" => {
-            let body = json!({ "prefixes": to_json(&selected(&layers)?) });
-            Some(("POST /v1/cluster/quotas/remove", body))
-        }
+        "quota remove" => Some(operations::remove_quota(&selected(&layers)?)),
         _ => None,
     };
     let response = Executor::new()?.run(async {
-        if let Some((line, body)) = &change {
-            ask(&cluster, line, body).await?;
+        if let Some(change) = &change {
+            cluster.call_any(change, TIMEOUT).await.map_err(failure)?;
         }
-        ask(&cluster, "GET /v1/cluster/quotas", &Value::Null).await
-    })?;
-    let lines = lines(&response).ok_or_else(|| {
-        Failure::other("the response contains no quotas: check that --addr is a Quorate node")
+        cluster.call_any(&operations::quotas(), TIMEOUT).await.map_err(failure)
     })?;
     if output == Output::Json {
-        return Ok(writeln!(out, "{response:#}")?);
+        return Ok(writeln!(out, "{:#}", response.json)?);
     }
-    Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    Ok(lines(&response.document).iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
 
-async fn ask(cluster: &Cluster, line: &str, body: &Value) -> Result<Value, Failure> {
-    let answer = cluster.ask_any(line, body, TIMEOUT).await.map_err(Failure::unanswered)?;
-    if answer.status == 404 {
-        return Err(Failure::other(
+fn failure(error: RequestError) -> Failure {
+    if error.has_status(404) {
+        return Failure::other(
             "the node does not support quotas: upgrade all members to version 0.6.0 or later",
-        ));
+        );
     }
-    answer.success().map_err(Failure::other)
+    error.into()
 }
 
-/// Formats the list of quotas. Returns `None` if the response has another form.
-fn lines(response: &Value) -> Option<Vec<String>> {
-    let quotas = response.get("quotas")?;
-    let rows = items(quotas).map(row).collect::<Option<Vec<_>>>()?;
-    if rows.is_empty() {
-        return Some(vec!["No namespace has a quota.".to_owned()]);
+fn lines(QuotaList { quotas }: &QuotaList) -> Vec<String> {
+    if quotas.is_empty() {
+        return vec!["No namespace has a quota.".to_owned()];
     }
+    let rows = Vec::from_iter(quotas.iter().map(row));
     let mut lines = table::lines(&["NAMESPACE", "USED", "QUOTA", "STATE"], &rows);
-    if items(quotas).any(|quota| quota["state"] == QuotaState::NotEnforced.as_str()) {
+    if quotas.iter().any(|quota| quota.state == QuotaState::NotEnforced.as_str()) {
         lines.push("Quotas have no effect, because all members use the disk engine.".to_owned());
     }
-    Some(lines)
+    lines
 }
 
-fn row(quota: &Value) -> Option<Vec<String>> {
-    Some(vec![
-        Prefix::describe_all(&from_json(&quota["prefixes"])?),
-        size::rounded(quota["used_bytes"].as_u64()?),
-        size::rounded(quota["quota_bytes"].as_u64()?),
-        quota["state"].as_str()?.to_owned(),
-    ])
+fn row(quota: &Quota) -> Vec<String> {
+    vec![
+        Prefix::describe_all(&quota.prefixes.0),
+        size::rounded(quota.used_bytes),
+        size::rounded(quota.quota_bytes),
+        quota.state.clone(),
+    ]
 }

@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_client::http::Server;
+use quorate_client::http::{Server, operations};
 use quorate_client::report::{self, Report};
+use quorate_cluster::documents::shards::Shard;
 use quorate_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
 use super::child;
 use super::pipe::{Orders, Pipes, Sample, State};
 use super::plan::Plan;
-use crate::commands::{inspect, shard};
+use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::platform;
@@ -277,12 +277,9 @@ pub(super) async fn report(env: &Env, addr: &str) -> Result<Report, String> {
 /// True if each of `voters` has its vote in all shards, as far as the node at `addr` knows.
 pub(super) async fn vote_in_all_shards(env: &Env, addr: &str, voters: usize) -> bool {
     let server = Server { addr: addr.to_owned(), login: None };
-    let has_all = |shard: &Value| {
-        shard::items(&shard["members"]).filter(|member| member["voter"] == true).count() >= voters
-    };
-    let asked = tokio::time::timeout(PATIENCE, server.ask(env, shard::REQUEST, &Value::Null)).await;
-    let Ok(Ok(view)) = asked else { return false };
-    view.get("shards").is_some_and(|shards| shard::items(shards).all(has_all))
+    let has_all = |shard: &Shard| shard.members.iter().filter(|it| it.voter).count() >= voters;
+    let listed = server.call_within(env, &operations::shards(), PATIENCE).await;
+    listed.is_ok_and(|listed| listed.document.shards.iter().all(has_all))
 }
 
 /// The path of this binary, in the shortest form that works here.

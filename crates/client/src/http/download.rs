@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_env::{Net, Stream};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 use super::Server;
 use crate::advice;
@@ -31,12 +31,8 @@ impl Server {
         let mut stream = dialled.map_err(slow)?.map_err(text)?;
         // With HTTP/1.0 the body ends with the connection. The file's own end shows whether it is
         // complete.
-        let mut request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n", self.addr);
-        if let Some(login) = &self.login {
-            request.push_str(&login.header());
-        }
-        request.push_str("\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(text)?;
+        let line = format!("GET {path} HTTP/1.0");
+        self.write_request(&mut stream, &line, &serde_json::Value::Null).await.map_err(text)?;
         let mut bytes = Vec::new();
         let end = loop {
             if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {

@@ -4,12 +4,12 @@
 use std::io::Write;
 
 use quorate_api::MemberPolicy;
-use quorate_client::http::Server;
+use quorate_client::http::{Response, Server, operations};
+use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::policy::PolicyView;
 use quorate_env::Env;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::members;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::advice::Advice;
@@ -18,18 +18,10 @@ use crate::settings::layers::Layers;
 const NO_POLICY: &str = "no policy: every node that joins gets a vote, unless it has --learner, \
     and only an operator replaces a lost one";
 
-/// The policy in an answer about the cluster.
-pub(super) fn of(view: &Value) -> Option<MemberPolicy> {
-    serde_json::from_value::<PolicyView>(view["policy"].clone()).ok()?.try_into().ok()
-}
-
 /// Where the cluster in `view` differs from its policy, and what to do.
-pub(super) fn unmet(view: &Value) -> Vec<String> {
-    fn place(it: &Value) -> (&str, &str) {
-        (it["id"].as_str().unwrap_or_default(), it["zone"].as_str().unwrap_or_default())
-    }
-    let voters = Vec::from_iter(members(view).filter(|it| it["voter"] == true).map(place));
-    let unmet = of(view).map(|policy| policy.unmet(&voters)).unwrap_or_default();
+pub(super) fn unmet(view: &Membership) -> Vec<String> {
+    let voters = Vec::from_iter(view.voters().map(|it| (it.id.as_str(), it.zone_name())));
+    let unmet = view.known_policy().map(|policy| policy.unmet(&voters)).unwrap_or_default();
     unmet.into_iter().map(|(found, advice)| format!("{found}; {advice}")).collect()
 }
 
@@ -59,29 +51,29 @@ pub(super) async fn run(
     (advice, output): (&Advice, Output),
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let ask = async |line: &str, body: Value| {
-        server.ask(env, line, &body).await.map_err(Failure::unanswered)
-    };
-    let mut view = ask("GET /v1/cluster/members", Value::Null).await?;
+    let Response { document: mut view, json } = server.call(env, &operations::members()).await?;
+    let mut shown = json!(json.get("policy"));
     if check_flags(layers)? {
-        let old = of(&view).or_else(|| layers.get("voters").map(|_| MemberPolicy::default()));
+        let old = view.known_policy();
+        let old = old.or_else(|| layers.get("voters").map(|_| MemberPolicy::default()));
         let old = old.ok_or_else(|| {
             Failure::usage("the cluster has no member policy yet; pass --voters to create one")
         })?;
         let new = with_flags(old, layers)?;
         new.check().map_err(Failure::usage)?;
-        ask("PUT /v1/cluster/policy", json!(PolicyView::from(&new))).await?;
-        view = json!({ "members": view.get("members"), "policy": PolicyView::from(&new) });
+        server.call(env, &operations::set_policy(&new)).await?;
+        view.policy = Some(PolicyView::from(&new));
+        shown = json!(view.policy);
     } else if layers.is_on("remove")? {
-        ask("DELETE /v1/cluster/policy", Value::Null).await?;
-        view = Value::Null;
+        server.call(env, &operations::remove_policy()).await?;
+        view.policy = None;
+        shown = json!(null);
     }
     let advice = Vec::from_iter(unmet(&view).iter().map(|text| advice.completed(text)));
     if output == Output::Json {
-        let policy = view.get("policy");
-        return Ok(writeln!(out, "{:#}", json!({ "policy": policy, "advice": advice }))?);
+        return Ok(writeln!(out, "{:#}", json!({ "policy": shown, "advice": advice }))?);
     }
-    writeln!(out, "{}", of(&view).map_or_else(|| NO_POLICY.to_owned(), |it| line(&it)))?;
+    writeln!(out, "{}", view.known_policy().map_or_else(|| NO_POLICY.to_owned(), |it| line(&it)))?;
     Ok(advice.iter().try_for_each(|text| writeln!(out, "\n{text}"))?)
 }
 

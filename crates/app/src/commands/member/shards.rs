@@ -4,64 +4,75 @@
 use quorate_api::duration;
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::versioned::first;
-use quorate_client::http::Server;
-use quorate_client::progress::Progress;
+use quorate_client::http::{RequestError, Response, Server, operations};
+use quorate_client::progress::{self, Progress};
+use quorate_cluster::documents::changes::Changes;
+use quorate_cluster::documents::members::Member;
+use quorate_cluster::documents::shards::{Shard, ShardList};
 use quorate_env::Env;
-use serde_json::{Value, json};
 
-use super::{ANSWERED, MEMBERS, PAUSE, STALLED, ask_member, find, members, view};
-use crate::commands::shard::changes::{CHANGES, Watch};
-use crate::commands::shard::items;
+use super::{PAUSE, STALLED, ask_member};
+use crate::commands::shard::changes::{READ_TIMEOUT, Watch};
 use crate::failure::Failure;
 
-const SHARDS: &str = "GET /v1/cluster/shards";
-
-fn shards(view: &Value) -> impl Iterator<Item = &Value> {
-    view["shards"].as_array().into_iter().flatten()
+/// Reads the list of shards.
+pub(super) async fn list(env: &Env, server: &Server) -> Result<ShardList, RequestError> {
+    list_in(server.call(env, &operations::shards()).await)
 }
 
-/// The list of shards, or null if it is unavailable. Earlier versions don't know the route.
-pub(super) async fn list(env: &Env, server: &Server) -> Value {
-    server.ask(env, SHARDS, &Value::Null).await.unwrap_or_default()
+/// Only a version without shards responds with 404. Any other failure leaves the shards unknown.
+fn list_in(result: Result<Response<ShardList>, RequestError>) -> Result<ShardList, RequestError> {
+    match result {
+        Err(error) if error.has_status(404) => Ok(ShardList::default()),
+        result => result.map(|response| response.document),
+    }
 }
 
-/// True if the cluster has shards.
-pub(super) async fn are_there(env: &Env, server: &Server) -> bool {
-    shards(&list(env, server).await).next().is_some()
+/// Returns true if the command must wait for the shards to apply its change.
+pub(super) async fn must_wait(env: &Env, server: &Server) -> Result<bool, Failure> {
+    match list(env, server).await {
+        // Changing the members does not require the permission to list the shards.
+        Err(error) if error.has_status(403) => {
+            progress::say(
+                "warning: this user may not run INFO, so the command can't wait for shards. If the \
+                 cluster has shards, check `quorate shard list` before you stop a node",
+            );
+            Ok(false)
+        }
+        listed => Ok(!listed?.shards.is_empty()),
+    }
 }
 
 /// True if `shard` has given `member` the role that it has in the root.
-fn has_followed(shard: &Value, member: &Value) -> bool {
-    if let Some(placed) = shard["placement"].as_array() {
-        let row = members(shard).find(|row| row["id"] == member["id"]);
-        let votes = row.is_some_and(|row| row["voter"] == true);
-        let is_there = row.is_some_and(|row| row["alive"] == true);
+fn has_followed(shard: &Shard, member: &Member) -> bool {
+    let replica = shard.members.iter().find(|replica| replica.id == member.id);
+    if let Some(placed) = &shard.placement {
+        let votes = replica.is_some_and(|replica| replica.voter);
+        let is_there = replica.is_some_and(|replica| replica.alive);
         // The placement gives the votes of a learner to other machines, one after the other.
-        let should = placed.contains(&member["id"]) && member["wish"] != "learner";
+        let should = placed.contains(&member.id) && !member.stays_learner();
         // A replica for reads keeps a learner of as many shards as a machine can have.
-        let learns = member["wish"] == "learner"
-            && member["alive"] == true
-            && shard["shard"].as_u64() <= Some(MACHINE_SHARDS_MAX as u64);
+        let learns = member.stays_learner()
+            && member.alive
+            && usize::from(shard.shard) <= MACHINE_SHARDS_MAX;
         return votes == should && (is_there || !(should || learns));
     }
-    let Some(row) = members(shard).find(|row| row["id"] == member["id"]) else {
+    let Some(replica) = replica else {
         // A node adds itself to the shards, so one that is down can't be waited for.
-        return member["voter"] != true && member["alive"] != true && shard["leader"].is_string();
+        return !member.voter && !member.alive && shard.leader.is_some();
     };
     // A voter that is not alive may be the one whose name the new node has taken.
-    row["voter"] == member["voter"] && (row["voter"] != true || row["alive"] == true)
+    replica.voter == member.voter && (!replica.voter || replica.alive)
 }
 
 /// Waits for the answer to the removal of `member`, and then as long as its shards move away. The
 /// node that is asked may be that member, and end before it answers.
 pub(super) async fn empty(
-    env: &Env,
-    server: &Server,
-    others: Vec<String>,
-    member: &Value,
-    asking: impl Future<Output = Result<Value, String>>,
+    watch: &mut Watch<'_>,
+    member: &Member,
+    asking: impl Future<Output = Result<(), RequestError>>,
 ) -> Result<(), Failure> {
-    let mut watch = Watch { env, server, others };
+    let env = watch.env;
     let showing = async {
         loop {
             // The answer says what is wrong.
@@ -69,61 +80,59 @@ pub(super) async fn empty(
         }
     };
     let Err(why) = first(asking, showing).await else { return Ok(()) };
-    let is_leaving = |it: &Value| items(&it["leaving"]).any(|id| *id == member["id"]);
-    let was_leaving = is_leaving(&watch.view(CHANGES).await);
+    let is_leaving = |it: &Changes| it.leaving.contains(&member.id);
+    let was_leaving = watch.view(&operations::changes()).await.is_some_and(|it| is_leaving(&it));
     if was_leaving {
         watch.until(|changes| !is_leaving(changes)).await?;
     }
-    let deadline = env.clock.now() + ANSWERED;
+    let deadline = env.clock.now() + READ_TIMEOUT;
     loop {
-        let root = watch.view(MEMBERS).await;
-        if !root.is_null() && members(&root).all(|it| it["node"] != member["node"]) {
+        let root = watch.members().await;
+        if root.as_ref().is_some_and(|root| root.members.iter().all(|it| it.node != member.node)) {
             return Ok(());
         }
-        if !root.is_null() && was_leaving {
+        if root.is_some() && was_leaving {
             return Err(Failure::other(
                 "the removal of the member was cancelled by `quorate member promote`",
             ));
         }
-        if !root.is_null() || env.clock.now() > deadline {
-            return Err(Failure::unanswered(why));
+        if root.is_some() || env.clock.now() > deadline {
+            return Err(why.into());
         }
         env.clock.sleep(PAUSE).await;
     }
 }
 
 /// Waits until `name` has in every shard the role that it has in the root.
-pub(super) async fn wait(
-    env: &Env,
-    server: &Server,
-    mut others: Vec<String>,
-    name: &str,
-) -> Result<(), Failure> {
-    let (mut told, mut moved_at, mut progress) = (Value::Null, env.clock.now(), Progress::new());
+pub(super) async fn wait(watch: &mut Watch<'_>, name: &str) -> Result<(), Failure> {
+    let env = watch.env;
+    let (mut last_state, mut moved_at, mut progress) = (None, env.clock.now(), Progress::new());
     loop {
-        let root = view(env, server, MEMBERS, &mut others).await;
-        let member = find(&root, name).cloned().unwrap_or_default();
-        let listed = view(env, server, SHARDS, &mut others).await;
-        let lagging = shards(&listed).filter(|it| !has_followed(it, &member));
-        let (lagging, all) =
-            (Vec::from_iter(lagging.map(|it| &it["shard"])), shards(&listed).count());
-        if lagging.is_empty() && all > 0 && !member.is_null() {
+        let root = watch.members().await;
+        let member = root.as_ref().and_then(|root| root.find(name));
+        let shards = watch.view(&operations::shards()).await.unwrap_or_default().shards;
+        let lagging =
+            shards.iter().filter(|it| member.is_none_or(|member| !has_followed(it, member)));
+        let lagging = Vec::from_iter(lagging.map(|it| it.shard));
+        let (all, done) = (shards.len(), shards.len() - lagging.len());
+        if all > 0 && lagging.is_empty() {
             return Ok(());
         }
-        let done = all - lagging.len();
         progress.show_with(|| format!("{name}: {done} of {all} shards have applied the change"));
-        // Only the member itself knows how far it has got with the data of a shard.
-        let own = ask_member(env, server, &member, SHARDS).await;
-        let own =
-            shards(&own).filter(|it| lagging.contains(&&it["shard"]) && it["role"] == "learner");
-        let far =
-            json!([done, Vec::from_iter(own.map(|it| [&it["applied"], &it["arriving_bytes"]]))]);
-        // The votes that it gives up arrive on other machines.
-        let changes = &view(env, server, CHANGES, &mut others).await;
-        let is_moving = items(&changes["moves"]).any(|it| it.get("from") == member.get("id"));
-        let far = json!([far, is_moving.then_some(&changes["machines"])]);
-        if far != told && all > 0 {
-            (told, moved_at) = (far, env.clock.now());
+        if let Some(member) = member.filter(|_| all > 0) {
+            // Only the member itself knows how far it has got with the data of a shard.
+            let mut own =
+                ask_member(watch, member, &operations::shards()).await.unwrap_or_default();
+            own.shards.retain(|it| lagging.contains(&it.shard) && it.role == "learner");
+            let copied =
+                Vec::from_iter(own.shards.iter().map(|it| (it.applied, it.arriving_bytes)));
+            // The votes that it gives up arrive on other machines.
+            let changes = watch.view(&operations::changes()).await.unwrap_or_default();
+            let is_moving = changes.moves.iter().any(|it| it.from.as_ref() == Some(&member.id));
+            let state = Some((done, copied, is_moving.then_some(changes.machines)));
+            if state != last_state {
+                (last_state, moved_at) = (state, env.clock.now());
+            }
         }
         if env.clock.now().since(moved_at) > STALLED {
             let known =
@@ -142,20 +151,38 @@ pub(super) async fn wait(
 
 #[cfg(test)]
 mod tests {
+    use quorate_cluster::documents::shards::Replica;
+
     use super::*;
 
     #[test]
     fn a_shard_has_followed_when_the_member_has_the_same_role_there() {
-        let row = |voter, alive| json!({ "id": "n4", "voter": voter, "alive": alive });
-        let shard = |rows: &[Value]| json!({ "leader": "n1", "members": rows });
-        let (voter, learner, lost) = (row(true, true), row(false, true), row(true, false));
-        assert!(has_followed(&shard(&[row(true, true)]), &voter));
-        assert!(has_followed(&shard(&[row(false, false)]), &learner));
-        assert!(has_followed(&shard(&[]), &row(false, false)));
-        for (rows, member) in [(vec![], &voter), (vec![], &learner), (vec![lost], &voter)] {
-            assert!(!has_followed(&shard(&rows), member), "{rows:?} {member}");
+        let id = || "n4".to_owned();
+        let member = |voter, alive| Member { id: id(), voter, alive, ..Member::default() };
+        let with = |voter, alive| Shard {
+            leader: Some("n1".to_owned()),
+            members: vec![Replica { id: id(), voter, alive, lag: None }],
+            ..Shard::default()
+        };
+        let without = Shard { members: Vec::new(), ..with(true, true) };
+        let (voter, learner) = (member(true, true), member(false, true));
+        assert!(has_followed(&with(true, true), &voter));
+        assert!(has_followed(&with(false, false), &learner));
+        assert!(has_followed(&without, &member(false, false)));
+        assert!(!has_followed(&without, &voter));
+        assert!(!has_followed(&without, &learner));
+        assert!(!has_followed(&with(true, false), &voter));
+        assert!(!has_followed(&with(false, true), &voter));
+        assert!(!has_followed(&with(true, true), &learner));
+    }
+
+    #[test]
+    fn only_the_404_of_an_older_node_means_that_there_are_no_shards() {
+        let rejected = |status| RequestError::Rejected { status, reason: String::new() };
+        assert!(list_in(Err(rejected(404))).unwrap().shards.is_empty());
+        let unanswered = RequestError::Unanswered(String::new());
+        for error in [rejected(403), rejected(503), unanswered] {
+            assert_eq!(list_in(Err(error.clone())).unwrap_err(), error);
         }
-        assert!(!has_followed(&shard(&[row(false, true)]), &voter));
-        assert!(!has_followed(&shard(&[row(true, true)]), &learner));
     }
 }

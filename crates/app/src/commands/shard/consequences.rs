@@ -1,10 +1,11 @@
 //! Describes the irreversible effects of the `quorate shard` commands before they run.
 
 use quorate_api::shards::Slots;
-use serde_json::{Value, json};
+use quorate_client::http::operations::{self, Growth};
+use quorate_cluster::documents::changes::Changes;
+use quorate_cluster::documents::node::Database;
 
-use super::changes::{Watch, owner_of, shards_of};
-use super::{REQUEST, items};
+use super::changes::Watch;
 use crate::failure::Failure;
 
 pub(super) const NO_OLD_MEMBERS: &str =
@@ -28,18 +29,21 @@ const FIRST_SPLIT: [&str; 5] = [
     NO_OLD_MEMBERS,
 ];
 
-/// The side effects of growing to `shards`, which even a script prints. `before` is the response
-/// to the request for changes.
-pub(super) async fn growth_warnings(watch: &Watch<'_>, before: &Value, shards: u64) -> Vec<String> {
-    let current = shards_of(before, &[]).len() as u64;
+/// The side effects of growing to `shards`, which even a script prints.
+pub(super) async fn growth_warnings(
+    watch: &Watch<'_>,
+    before: &Changes,
+    shards: u64,
+) -> Vec<String> {
+    let current = before.shards_of(&[]).len() as u64;
     let mut warnings = Vec::new();
     if current == 0 {
         warnings.extend(FIRST_SPLIT.map(str::to_owned));
     }
     // The key counts do not distinguish namespaces.
-    if shards > current.max(1) && before["namespaces"].is_null() {
-        match watch.server.ask(watch.env, "GET /v1/node", &Value::Null).await {
-            Ok(node) => warnings.extend(undivided_databases(&node)),
+    if shards > current.max(1) && before.namespaces.is_none() {
+        match watch.server.call(watch.env, &operations::node()).await {
+            Ok(node) => warnings.extend(undivided_databases(&node.document.databases)),
             Err(why) => warnings.push(format!(
                 "Only database 0 is divided among shards, and its keys could not be counted: {why}"
             )),
@@ -49,11 +53,9 @@ pub(super) async fn growth_warnings(watch: &Watch<'_>, before: &Value, shards: u
 }
 
 /// A warning if most keys are in databases that no split divides.
-fn undivided_databases(node: &Value) -> Option<String> {
-    let keys = |database: &Value| database["keys"].as_u64();
-    let total: u64 = items(&node["databases"]).filter_map(keys).sum();
-    let undivided: u64 =
-        items(&node["databases"]).filter(|it| it["db"] != 0).filter_map(keys).sum();
+fn undivided_databases(databases: &[Database]) -> Option<String> {
+    let total: u64 = databases.iter().map(|it| it.keys).sum();
+    let undivided: u64 = databases.iter().filter(|it| it.db != 0).map(|it| it.keys).sum();
     let effect = if undivided == total { "will be empty" } else { "get only the remaining keys" };
     (undivided > total / 2).then(|| {
         format!(
@@ -63,40 +65,38 @@ fn undivided_databases(node: &Value) -> Option<String> {
     })
 }
 
-/// Runs the cluster's checks for `operation`. Returns a note if the node is too old for that.
-async fn check(
-    watch: &Watch<'_>,
-    operation: &str,
-    body: &Value,
-) -> Result<Option<String>, Failure> {
-    let line = format!("POST /v1/cluster/shards/{operation}?dry_run=true");
-    let answer = watch.send(&line, body).await?;
-    // The body is valid, so this is version 0.4.0, which rejects the unknown parameter.
-    if answer.status == 400 {
-        let note = "The node's version can't check this in advance, so it may still be refused.";
-        return Ok(Some(note.to_owned()));
+/// Runs the cluster's checks for `growth`. Returns a note if the node is too old for that.
+async fn check(watch: &Watch<'_>, growth: Growth<'_>) -> Result<Option<String>, Failure> {
+    match watch.send(&growth.dry_run()).await {
+        Ok(_) => Ok(None),
+        // The body is valid, so this is version 0.4.0, which rejects the unknown parameter.
+        Err(error) if error.has_status(400) => Ok(Some(
+            "The node's version can't check this in advance, so it may still be refused."
+                .to_owned(),
+        )),
+        Err(error) => Err(error.into()),
     }
-    answer.success().map(|_| None).map_err(Failure::Other)
 }
 
 pub(super) async fn of_growth(
     watch: &Watch<'_>,
-    before: &Value,
+    before: &Changes,
     (shards, force): (u64, bool),
 ) -> Result<Vec<String>, Failure> {
-    let unchecked = check(watch, "grow", &json!({ "shards": shards, "force": force })).await?;
-    let current = shards_of(before, &[]).len() as u64;
+    let growth = |force| Growth::Namespace { prefixes: &[], shards, force };
+    let unchecked = check(watch, growth(force)).await?;
+    let current = before.shards_of(&[]).len() as u64;
     if shards <= current {
         return Ok(Vec::from_iter(unchecked));
     }
-    let place = if before["namespaces"].is_null() { "" } else { " in the default namespace" };
+    let place = if before.namespaces.is_none() { "" } else { " in the default namespace" };
     let mut lines = vec![format!("The number of shards{place} grows from {current} to {shards}.")];
     if current > 0 {
         lines.push(NEVER_MERGED.to_owned());
     }
     lines.extend(growth_warnings(watch, before, shards).await);
     lines.push(EVICTS.to_owned());
-    if force && let Err(why) = check(watch, "grow", &json!({ "shards": shards })).await {
+    if force && let Err(why) = check(watch, growth(false)).await {
         lines.push(format!("Without --force, this would fail: {why}"));
     } else if unchecked.is_none() {
         lines.push(CHECKS_PASSED.to_owned());
@@ -107,12 +107,11 @@ pub(super) async fn of_growth(
 
 pub(super) async fn of_split(
     watch: &Watch<'_>,
-    before: &Value,
+    before: &Changes,
     slots: &Slots,
 ) -> Result<Vec<String>, Failure> {
-    let slots = slots.to_string();
-    let unchecked = check(watch, "split", &json!({ "slots": slots })).await?;
-    if owner_of(before, &slots).is_some() {
+    let unchecked = check(watch, Growth::Slots(slots)).await?;
+    if before.owner_of(&slots.to_string()).is_some() {
         return Ok(Vec::new());
     }
     let lines = [
@@ -125,9 +124,9 @@ pub(super) async fn of_split(
 }
 
 /// Returns a warning if the cluster has never been balanced. Later balances are reversible.
-pub(super) async fn first_balance_warning(watch: &mut Watch<'_>) -> Option<&'static str> {
-    let listed = &watch.view(REQUEST).await;
-    if items(&listed["shards"]).any(|shard| shard["placement"].is_array()) {
+pub(super) async fn first_balance_warning(watch: &Watch<'_>) -> Option<&'static str> {
+    let listed = watch.view(&operations::shards()).await;
+    if listed.is_some_and(|list| list.shards.iter().any(|shard| shard.placement.is_some())) {
         return None;
     }
     Some(
@@ -136,29 +135,27 @@ pub(super) async fn first_balance_warning(watch: &mut Watch<'_>) -> Option<&'sta
     )
 }
 
-pub(super) async fn of_balance(watch: &mut Watch<'_>) -> Result<Vec<String>, Failure> {
+pub(super) async fn of_balance(watch: &Watch<'_>) -> Result<Vec<String>, Failure> {
     let Some(warning) = first_balance_warning(watch).await else { return Ok(Vec::new()) };
-    let plan = &watch.order("POST /v1/cluster/shards/balance?dry_run=true", &Value::Null).await?;
-    let moves = items(&plan["moves"]).filter_map(|it| it["text"].as_str());
-    Ok(moves.chain([warning]).map(str::to_owned).collect())
+    let moves = watch.send(&operations::balance(true)).await?.document.moves;
+    Ok(moves.into_iter().map(|it| it.text).chain([warning.to_owned()]).collect())
 }
 
-pub(super) fn of_adoption(before: &Value) -> Result<Vec<String>, Failure> {
-    let split = &before["split"];
-    let Some(slots) = split["slots"].as_str() else {
+pub(super) fn of_adoption(before: &Changes) -> Result<Vec<String>, Failure> {
+    let Some(split) = &before.split else {
         return Err(Failure::other(
             "no split is in progress, so there are no slots to return to a parent shard",
         ));
     };
-    let keys = match split["namespace_label"].as_str() {
+    let keys = match &split.namespace_label {
         Some(label) => format!("keys of {label}"),
-        None => format!("slots {slots}"),
+        None => format!("slots {}", split.slots),
     };
-    let nodes = Vec::from_iter(items(&split["machines"]).filter_map(Value::as_str)).join(", ");
+    let nodes = split.machines.join(", ");
     Ok(vec![
         format!(
             "Shard {} is abandoned, and the {keys} return to their previous owner.",
-            split["child"]
+            split.child
         ),
         "This can't be undone: every write that the shard has accepted is lost.".to_owned(),
         format!("A majority of {nodes} must be permanently lost, and must never be started again."),
@@ -172,8 +169,8 @@ mod tests {
     #[test]
     fn a_growth_warns_only_if_most_keys_are_outside_of_database_0() {
         let warning = |first: u64, second: u64| {
-            let databases = json!([{ "db": 0, "keys": first }, { "db": 1, "keys": second }]);
-            undivided_databases(&json!({ "databases": databases }))
+            let database = |(db, keys)| Database { db, keys, expires: 0 };
+            undivided_databases(&[(0, first), (1, second)].map(database))
         };
         assert!(warning(0, 9).unwrap().ends_with("will be empty."));
         assert!(warning(1, 9).unwrap().starts_with("9 of 10 keys"));

@@ -2,12 +2,17 @@
 //! `grow` with `--prefix` or `--database`.
 
 use quorate_api::prefix::Prefix;
-use serde_json::{Value, json};
+use quorate_client::http::operations::{self, Growth};
+use quorate_client::http::{Done, Operation};
+use quorate_cluster::documents::changes::Changes;
+use quorate_cluster::documents::plan::Plan;
+use quorate_cluster::plan::Change;
+use serde_json::json;
 
-use super::changes::{Watch, plain, shard_map, shards_of};
+use super::changes::{Watch, plain, shard_map};
 use super::consequences::{CHECKS_PASSED, EVICTS, NEVER_MERGED, NO_OLD_MEMBERS};
-use super::traffic::{self, Change};
-use crate::commands::prefixes::to_json;
+use super::orders::Outcome;
+use super::traffic;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
@@ -24,16 +29,12 @@ pub(super) struct Request<'a> {
     pub(super) prefixes: &'a [Prefix],
     /// The number of shards that the namespace will have.
     pub(super) shards: u64,
-    /// The last segment of the HTTP path.
-    pub(super) operation: &'static str,
-    pub(super) body: Value,
+    pub(super) growth: Growth<'a>,
 }
 
 impl<'a> Request<'a> {
     pub(super) fn grow(prefixes: &'a [Prefix], shards: u64, force: bool) -> Self {
-        let named = (!prefixes.is_empty()).then(|| ("prefixes", to_json(prefixes)));
-        let body = crate::output::with(json!({ "shards": shards, "force": force }), named);
-        Self { prefixes, shards, operation: "grow", body }
+        Self { prefixes, shards, growth: Growth::Namespace { prefixes, shards, force } }
     }
 
     fn subject(&self) -> String {
@@ -43,24 +44,12 @@ impl<'a> Request<'a> {
         }
     }
 
-    async fn send(&self, watch: &Watch<'_>, query: &str) -> Result<(), Failure> {
-        let line = format!("POST /v1/cluster/shards/{}{query}", self.operation);
-        let answer = watch.send(&line, &self.body).await?;
-        // The request is valid, so only an older version rejects its form.
-        if answer.status == 400 {
-            return Err(Failure::other(
-                "the node's version does not support namespaces: upgrade all members first",
-            ));
-        }
-        answer.success().map(drop).map_err(Failure::Other)
-    }
-
     /// Runs the cluster's checks, watches the traffic if the rules for any key would change, and
     /// returns the consequences. Returns `None` for a default namespace that is not whole.
     pub(super) async fn review(
         &self,
         watch: &Watch<'_>,
-        before: &Value,
+        before: &Changes,
         layers: &Layers,
     ) -> Result<Option<Vec<String>>, Failure> {
         let Self { prefixes, shards, .. } = *self;
@@ -71,9 +60,9 @@ impl<'a> Request<'a> {
             return Ok(None);
         }
         let duration = traffic::duration(layers)?;
-        self.send(watch, "?dry_run=true").await?;
-        let is_running = !prefixes.is_empty() && before["wanted_prefixes"] == to_json(prefixes);
-        if is_running || shards_of(before, prefixes).len() as u64 >= shards {
+        send(watch, &self.growth.dry_run()).await?;
+        let is_running = !prefixes.is_empty() && before.is_splitting(prefixes);
+        if is_running || before.shards_of(prefixes).len() as u64 >= shards {
             return Ok(Some(Vec::new()));
         }
         let spreads = shards > 1 && !is_spread;
@@ -91,9 +80,9 @@ impl<'a> Request<'a> {
         ];
         lines.extend(notes.into_iter().flatten().map(str::to_owned));
         if namespace.is_none() || spreads {
-            let change = Change { prefixes, spreads };
-            let found = traffic::check(watch.env, watch.server, change, duration).await;
-            lines.extend(judge(found, layers.is_on("force")?)?);
+            let check = operations::check_split(duration, Change { prefixes, spreads });
+            let found = traffic::watch(watch.env, watch.server, &check, duration).await;
+            lines.extend(judge(found.map(|response| response.document), layers.is_on("force")?)?);
         }
         Ok(Some(lines))
     }
@@ -103,15 +92,14 @@ impl<'a> Request<'a> {
         &self,
         mut watch: Watch<'_>,
         waits: bool,
-    ) -> Result<Value, Failure> {
-        self.send(&watch, "").await?;
+    ) -> Result<Outcome, Failure> {
+        send(&watch, &self.growth.start()).await?;
         let subject = self.subject();
         if !waits {
-            return Ok(json!({ "done": format!("the split of {subject} is recorded") }));
+            return Ok(Outcome::new(format!("the split of {subject} is recorded"), json!({})));
         }
-        let wanted = to_json(self.prefixes);
-        let is_over = |it: &Value| it["wanted_prefixes"] != wanted && it["progress"].is_null();
-        let shards = shards_of(&watch.until(is_over).await?, self.prefixes);
+        let is_over = |it: &Changes| !it.is_splitting(self.prefixes) && it.progress.is_none();
+        let shards = watch.until(is_over).await?.shards_of(self.prefixes);
         let count = shards.len() as u64;
         if count < self.shards {
             return Err(Failure::Other(format!(
@@ -123,12 +111,23 @@ impl<'a> Request<'a> {
             [shard] => format!("shard {shard} has the keys of {subject}"),
             _ => format!("{count} shards have the keys of {subject}"),
         };
-        Ok(json!({ "done": done, "shard": shards.first(), "shards": count }))
+        Ok(Outcome::new(done, json!({ "shard": shards.first(), "shards": count })))
+    }
+}
+
+async fn send(watch: &Watch<'_>, operation: &Operation<Done>) -> Result<(), Failure> {
+    match watch.send(operation).await {
+        Ok(_) => Ok(()),
+        // The request is valid, so only an older version rejects its form.
+        Err(error) if error.has_status(400) => Err(Failure::other(
+            "the node's version does not support namespaces: upgrade all members first",
+        )),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Returns the warnings of the traffic check, or refuses the operation unless it is forced.
-fn judge(found: Result<traffic::Findings, Failure>, force: bool) -> Result<Vec<String>, Failure> {
+fn judge(found: Result<Plan, Failure>, force: bool) -> Result<Vec<String>, Failure> {
     let found = match found {
         Err(Failure::Other(why)) if force => {
             return Ok(vec![format!("The traffic was not checked: {why}")]);
@@ -139,9 +138,9 @@ fn judge(found: Result<traffic::Findings, Failure>, force: bool) -> Result<Vec<S
         return Err(Failure::Other(format!(
             "the split would break these requests, so nothing was changed:\n  {}\nRun `quorate \
              shard plan` to find splits that keep these keys together, or pass --force",
-            Vec::from_iter(found.broken.iter().map(|line| plain(line))).join("\n  ")
+            Vec::from_iter(found.broken.iter().map(|request| plain(&request.text))).join("\n  ")
         )));
     }
-    let broken = found.broken.iter().map(|line| format!("This request will fail: {line}"));
+    let broken = found.broken.iter().map(|it| format!("This request will fail: {}", it.text));
     Ok(broken.chain(found.warnings).collect())
 }

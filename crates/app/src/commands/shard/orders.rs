@@ -7,16 +7,18 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::slot::slot;
-use quorate_client::http::Server;
+use quorate_client::http::operations::{self, Growth};
+use quorate_client::http::{Done, Operation, Server};
 use quorate_client::progress;
+use quorate_cluster::documents::changes::{Changes, Move};
+use quorate_cluster::documents::shards::Shard;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
-use super::changes::{CHANGES, Watch, owner_of, plain, shards_of};
+use super::changes::{Watch, plain};
+use super::consequences;
 use super::namespaces::Request;
-use super::{consequences, items};
-use crate::commands::member::MEMBERS;
 use crate::commands::prefixes::PrefixArgs;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
@@ -53,8 +55,7 @@ impl Order {
             }
             // The count matters only if the default namespace is whole, and so has one shard.
             Self::Split(slots) if !slots.is_all() => {
-                let body = json!({ "slots": slots.to_string() });
-                Some(Request { prefixes: &[], shards: 2, operation: "split", body })
+                Some(Request { prefixes: &[], shards: 2, growth: Growth::Slots(slots) })
             }
             Self::Split(_) | Self::Balance { .. } | Self::Cancel | Self::Adopt => None,
         }
@@ -112,9 +113,9 @@ pub(crate) fn run(
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
-        let before = server.ask(&env, CHANGES, &Value::Null).await.map_err(Failure::unanswered)?;
+        let before = server.call(&env, &operations::changes()).await?.document;
         let mut watch = Watch { env: &env, server: &server, others: addrs.clone() };
-        watch.view(MEMBERS).await;
+        watch.members().await;
         let mut reviewed = None;
         if let Some(request) = order.request() {
             reviewed = request.review(&watch, &before, &layers).await.map_err(with_force_flag)?;
@@ -125,7 +126,7 @@ pub(crate) fn run(
             // The dry run of a balance has its own output, which lists the moves.
             let consequences = match reviewed {
                 Some(lines) => lines,
-                None => preview(&mut watch, &before, &order).await.map_err(with_force_flag)?,
+                None => preview(&watch, &before, &order).await.map_err(with_force_flag)?,
             };
             if confirmation == Confirmation::DryRun {
                 return show_dry_run(&consequences, output, out);
@@ -140,25 +141,26 @@ pub(crate) fn run(
                 }
                 let warning =
                     (!warnings.is_empty()).then(|| ("warning", warnings.join(" ").into()));
-                output::with(grow(watch, &before, (shards, force), waits).await?, warning)
+                let outcome = grow(watch, &before, (shards, force), waits).await?;
+                Outcome { fields: output::with(outcome.fields, warning), ..outcome }
             }
             Order::Namespace { prefixes, shards, force } => {
                 let request = Request::grow(&prefixes, shards, force);
                 request.execute(watch, waits).await.map_err(with_force_flag)?
             }
-            Order::Split(slots) => split(watch, &slots.to_string(), waits).await?,
+            Order::Split(slots) => split(watch, &slots, waits).await?,
             Order::Balance { dry_run } => balance(watch, dry_run, waits).await?,
-            Order::Cancel => give_up(watch, "POST /v1/cluster/shards/cancel").await?,
-            Order::Adopt => give_up(watch, "POST /v1/cluster/shards/adopt?force=true").await?,
+            Order::Cancel => give_up(watch, &operations::cancel_changes()).await?,
+            Order::Adopt => give_up(watch, &operations::adopt_split()).await?,
         };
-        show(&result, output, out)
+        result.show(output, out)
     })
 }
 
 /// The irreversible consequences of `order`, if it has any. Fails if it would be refused.
 async fn preview(
-    watch: &mut Watch<'_>,
-    before: &Value,
+    watch: &Watch<'_>,
+    before: &Changes,
     order: &Order,
 ) -> Result<Vec<String>, Failure> {
     match order {
@@ -180,17 +182,29 @@ fn with_force_flag(failure: Failure) -> Failure {
     }
 }
 
-fn show(result: &Value, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
-    if output == Output::Json {
-        return Ok(writeln!(out, "{result}")?);
-    }
-    let moves = items(&result["moves"]).map(|it| &it["text"]);
-    let lines = moves.chain(items(&result["consequences"])).chain([&result["done"]]);
-    Ok(lines.filter_map(Value::as_str).try_for_each(|line| writeln!(out, "{}", plain(line)))?)
+/// What a command prints when it has finished.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    /// Lines that precede `done` in the output for people.
+    details: Vec<String>,
+    done: String,
+    /// The JSON output, apart from `done`.
+    fields: Value,
 }
 
-fn count(changes: &Value) -> u64 {
-    items(&changes["slots"]).count() as u64
+impl Outcome {
+    pub(super) fn new(done: String, fields: Value) -> Self {
+        Self { details: Vec::new(), done, fields }
+    }
+
+    fn show(self, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
+        if output == Output::Json {
+            let result = output::with(self.fields, Some(("done", self.done.into())));
+            return Ok(writeln!(out, "{result}")?);
+        }
+        let mut lines = self.details.iter().chain([&self.done]);
+        Ok(lines.try_for_each(|line| writeln!(out, "{}", plain(line)))?)
+    }
 }
 
 fn has(owner: &str, shards: u64) -> String {
@@ -203,21 +217,20 @@ fn has(owner: &str, shards: u64) -> String {
 
 async fn grow(
     mut watch: Watch<'_>,
-    before: &Value,
+    before: &Changes,
     (shards, force): (u64, bool),
     waits: bool,
-) -> Result<Value, Failure> {
-    let body = json!({ "shards": shards, "force": force });
-    watch.order("POST /v1/cluster/shards/grow", &body).await.map_err(with_force_flag)?;
-    let owner =
-        if before["namespaces"].is_null() { "the cluster" } else { "the default namespace" };
-    let own = |changes: &Value| shards_of(changes, &[]).len() as u64;
+) -> Result<Outcome, Failure> {
+    let growth = Growth::Namespace { prefixes: &[], shards, force };
+    watch.send(&growth.start()).await.map_err(|error| with_force_flag(error.into()))?;
+    let owner = if before.namespaces.is_none() { "the cluster" } else { "the default namespace" };
+    let own = |changes: &Changes| changes.shards_of(&[]).len() as u64;
     let mut now = own(before);
     if waits {
-        let is_over = |it: &Value| {
-            let total = shards + count(it).saturating_sub(own(it));
-            let is_given_up = it["wanted_shards"].as_u64() < Some(total);
-            it["progress"].is_null() && (own(it) >= shards || is_given_up)
+        let is_over = |it: &Changes| {
+            let total = shards + it.shard_count().saturating_sub(own(it));
+            let is_given_up = it.wanted_shards < total;
+            it.progress.is_none() && (own(it) >= shards || is_given_up)
         };
         now = own(&watch.until(is_over).await?);
         if now < shards {
@@ -232,29 +245,31 @@ async fn grow(
     } else {
         has(owner, now)
     };
-    Ok(json!({ "done": done, "shards": now }))
+    Ok(Outcome::new(done, json!({ "shards": now })))
 }
 
-async fn split(mut watch: Watch<'_>, slots: &str, waits: bool) -> Result<Value, Failure> {
-    watch.order("POST /v1/cluster/shards/split", &json!({ "slots": slots })).await?;
+async fn split(mut watch: Watch<'_>, slots: &Slots, waits: bool) -> Result<Outcome, Failure> {
+    watch.send(&Growth::Slots(slots).start()).await?;
+    let slots = slots.to_string();
     if !waits {
-        return Ok(json!({ "done": format!("the slots {slots} get a shard of their own") }));
+        return Ok(Outcome::new(format!("the slots {slots} get a shard of their own"), json!({})));
     }
-    let is_over = |it: &Value| {
-        let at = |path| it.pointer(path).and_then(Value::as_str);
-        at("/split/slots") != Some(slots) && at("/progress/step") != Some("cleaning")
+    let is_over = |it: &Changes| {
+        it.split.as_ref().is_none_or(|split| split.slots != slots)
+            && it.progress.as_ref().is_none_or(|progress| progress.step != "cleaning")
     };
-    let changes = &watch.until(is_over).await?;
-    let shard = owner_of(changes, slots).ok_or_else(|| Failure::other(CANCELLED))?;
-    Ok(json!({ "done": format!("shard {shard} has the slots {slots}"), "shard": shard }))
+    let changes = watch.until(is_over).await?;
+    let shard = changes.owner_of(&slots).ok_or_else(|| Failure::other(CANCELLED))?;
+    Ok(Outcome::new(format!("shard {shard} has the slots {slots}"), json!({ "shard": shard })))
 }
 
-async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Value, Failure> {
-    let line = format!("POST /v1/cluster/shards/balance?dry_run={dry_run}");
-    let planned = &watch.order(&line, &Value::Null).await?;
+async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Outcome, Failure> {
+    let planned = watch.send(&operations::balance(dry_run)).await?;
+    let moves = &planned.document.moves;
     if waits && !dry_run {
-        watch.until(|it| items(&it["moves"]).next().is_none()).await?;
-        if let missing @ 1.. = unmade(planned, &watch.view("GET /v1/cluster/shards").await) {
+        watch.until(|it| it.moves.is_empty()).await?;
+        let listed = watch.send(&operations::shards()).await?.document;
+        if let missing @ 1.. = unmade(moves, &listed.shards) {
             return Err(Failure::Other(format!(
                 "the balance is incomplete: {missing} of the planned replica moves were \
                  cancelled, superseded by a later balance, or dropped because a node had \
@@ -263,44 +278,47 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Val
             )));
         }
     }
-    let done = match (items(&planned["moves"]).next(), dry_run, waits) {
+    let done = match (moves.first(), dry_run, waits) {
         (None, ..) => "no move would spread the shards better",
         (_, true, _) => "Nothing was changed. Without --dry-run, these moves are made",
         (_, _, false) => "the moves are ordered",
         (_, _, true) => "no move is left",
     };
-    let result = json!({ "done": done, "moves": planned["moves"] });
-    if !dry_run {
-        return Ok(result);
+    let mut details = Vec::from_iter(moves.iter().map(|it| it.text.clone()));
+    let mut fields = planned.json;
+    if dry_run {
+        let warning = consequences::first_balance_warning(&watch).await;
+        details.extend(warning.map(str::to_owned));
+        fields = output::with(fields, Some(("consequences", json!(warning.as_slice()))));
     }
-    let warnings = Vec::from_iter(consequences::first_balance_warning(&mut watch).await);
-    Ok(output::with(result, Some(("consequences", json!(warnings)))))
+    Ok(Outcome { details, done: done.to_owned(), fields })
 }
 
-/// How many of the `planned` moves have not brought their shard to its new machine.
-fn unmade(planned: &Value, listed: &Value) -> usize {
-    let is_unmade = |it: &&Value| {
-        let shard = items(&listed["shards"]).find(|shard| shard["shard"] == it["shard"]);
-        let lacks = |shard: &Value| items(&shard["placement"]).all(|name| *name != it["to"]);
-        !it["to"].is_null() && shard.is_some_and(lacks)
+/// Counts the `planned` moves that have not brought their shard to its new node.
+fn unmade(planned: &[Move], shards: &[Shard]) -> usize {
+    let is_unmade = |planned: &&Move| {
+        let Some(to) = &planned.to else { return false };
+        let shard = shards.iter().find(|shard| shard.shard == planned.shard);
+        shard.is_some_and(|shard| shard.placement.iter().flatten().all(|name| name != to))
     };
-    items(&planned["moves"]).filter(is_unmade).count()
+    planned.iter().filter(is_unmade).count()
 }
 
-async fn give_up(mut watch: Watch<'_>, line: &str) -> Result<Value, Failure> {
-    watch.order(line, &Value::Null).await?;
-    let changes = &watch.until(|_| true).await?;
-    let mut done = vec![format!("it is stopped, and {}", has("the cluster", count(changes)))];
-    if let Some(child) = changes.pointer("/split/child") {
-        done.push(format!("shard {child} already owns its slots, so that split continues"));
+async fn give_up(mut watch: Watch<'_>, operation: &Operation<Done>) -> Result<Outcome, Failure> {
+    watch.send(operation).await?;
+    let changes = watch.until(|_| true).await?;
+    let count = changes.shard_count();
+    let mut done = vec![format!("it is stopped, and {}", has("the cluster", count))];
+    if let Some(split) = &changes.split {
+        done.push(format!("shard {} already owns its slots, so that split continues", split.child));
     }
-    if items(&changes["moves"]).next().is_some() {
+    if !changes.moves.is_empty() {
         done.push(
             "moves continue if they are required or their new replica is already a voter"
                 .to_owned(),
         );
     }
-    Ok(json!({ "done": done.join("; "), "shards": count(changes) }))
+    Ok(Outcome::new(done.join("; "), json!({ "shards": count })))
 }
 
 #[cfg(test)]
@@ -317,9 +335,11 @@ mod tests {
 
     #[test]
     fn a_balance_knows_the_moves_that_were_not_made() {
-        let to = |name| json!({ "shard": 1, "to": name });
-        let planned = json!({ "moves": [to(Some("a")), to(Some("b")), to(None)] });
-        let listed = |names| json!({ "shards": [{ "shard": 1, "placement": names }] });
+        let to = |name: Option<&str>| Move { to: name.map(str::to_owned), ..Move::default() };
+        let planned = [Some("a"), Some("b"), None].map(to);
+        let listed = |names: [&str; 2]| {
+            [Shard { placement: Some(names.map(str::to_owned).into()), ..Shard::default() }]
+        };
         assert_eq!([["a", "b"], ["a", "c"]].map(|names| unmade(&planned, &listed(names))), [0, 1]);
     }
 

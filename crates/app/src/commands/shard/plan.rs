@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_client::http::Server;
+use quorate_client::http::{Server, operations};
+use quorate_cluster::documents::plan::Plan;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use serde_json::Value;
 
-use super::items;
-use super::traffic::{self, Change, Findings, text};
+use super::changes::plain;
+use super::traffic;
 use crate::failure::Failure;
 use crate::flags::shard_plan::TABLE;
 use crate::output::{self, Output};
@@ -25,39 +25,33 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let duration = traffic::duration(&layers)?;
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
-    let report = executor.run(async {
+    let response = executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
-        traffic::watch(&env, &server, Change::default(), duration).await
+        traffic::watch(&env, &server, &operations::plan_splits(duration), duration).await
     })?;
     if output == Output::Json {
-        return Ok(writeln!(out, "{report:#}")?);
+        return Ok(writeln!(out, "{:#}", response.json)?);
     }
-    Ok(lines(&report, duration).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    let lines = lines(&response.document, duration);
+    Ok(lines.iter().try_for_each(|line| writeln!(out, "{}", plain(line)))?)
 }
 
-fn lines(report: &Value, duration: Duration) -> Vec<String> {
-    let rate = |count: &Value| count.as_f64().unwrap_or_default() / duration.as_secs_f64();
+fn lines(plan: &Plan, duration: Duration) -> Vec<String> {
+    let rate = |count: u64| count as f64 / duration.as_secs_f64();
     let mut lines = Vec::new();
     let mut commands = Vec::new();
-    for group in items(&report["groups"]) {
-        lines.push(format!(
-            "{}: {:.1} requests/s, {:.1} writes/s",
-            text(&group["text"]),
-            rate(&group["requests"]),
-            rate(&group["writes"])
-        ));
-        lines.extend(items(&group["clients"]).map(|it| format!("  client {}", text(&it["text"]))));
-        if group["note"].is_string() {
-            lines.push(format!("  {}", text(&group["note"])));
-        }
+    for group in &plan.groups {
+        let (requests, writes) = (rate(group.requests), rate(group.writes));
+        lines.push(format!("{}: {requests:.1} requests/s, {writes:.1} writes/s", group.text));
+        lines.extend(group.clients.iter().map(|client| format!("  client {}", client.text)));
+        lines.extend(group.note.iter().map(|note| format!("  {note}")));
         lines.push(String::new());
-        if group["command"].is_string() {
-            commands.push(text(&group["command"]));
-        }
+        commands.extend(group.command.clone());
     }
-    let Findings { broken, warnings } = Findings::of(report);
-    lines.extend(broken.iter().map(|it| format!("Any split would break this request: {it}")));
-    lines.extend(warnings);
+    for request in &plan.broken {
+        lines.push(format!("Any split would break this request: {}", request.text));
+    }
+    lines.extend(plan.warnings.iter().cloned());
     if commands.is_empty() {
         lines.push("No split is proposed.".to_owned());
     } else {
