@@ -75,7 +75,8 @@ struct Join {
     learner: bool,
 }
 
-async fn join(Through(client): Through, body: Body) -> Result<Response, Problem> {
+async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+    query::none(&uri)?;
     let Join { addr, id, learner } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     let place = if learner { Place::Learner } else { Place::AsItWishes };
     client.change(member::join_as(id, addr, place)?).await?;
@@ -133,7 +134,8 @@ struct Transfer {
     to: Option<String>,
 }
 
-async fn transfer(Through(client): Through, body: Body) -> Result<Response, Problem> {
+async fn transfer(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+    query::none(&uri)?;
     let held = body::read(&client, body, json::ADMIN_BYTES_MAX).await?;
     let Transfer { to } =
         if held.bytes.is_empty() { Transfer::default() } else { json::parse(&held, TRANSFER)? };

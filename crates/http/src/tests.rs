@@ -16,6 +16,7 @@ mod limits;
 mod linger;
 mod node;
 mod pipe;
+mod query;
 mod raftkv;
 mod rights;
 mod wire;

@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 use crate::client::{Client, LARGE_BYTES, Through};
 use crate::error::{Problem, ProblemKind};
 use crate::server::relay;
-use crate::{answer, json, rights};
+use crate::{answer, json, query, rights};
 
 /// The path of the messages between nodes.
 pub(super) const PATH: &str = "/v1/cluster/shards/plan/node";
@@ -82,6 +82,7 @@ async fn sleep_while_open<T>(timer: impl Future<Output = ()>, sender: &mut onesh
 /// Handles a message from the coordinating node.
 pub(super) async fn serve(Through(client): Through, request: Request) -> Result<Response, Problem> {
     authorize(&client)?;
+    query::none(request.uri())?;
     let expected = "a request to /v1/cluster/shards/plan instead";
     let message: Message = json::read(&client, request.into_body(), LARGE_BYTES, expected).await?;
     answer::json(&client, &execute(&client, &message)?)

@@ -56,7 +56,7 @@ const ANN: &str = "Authorization: Basic YW5uOnB3";
 const FREE: [&str; 5] = ["/", "/openapi.json", "/docs/HTTP.md", "/livez", "/readyz"];
 
 /// A body with which a request gets as far as to its rights.
-fn body(path: &str, method: &str) -> &'static str {
+pub(super) fn body(path: &str, method: &str) -> &'static str {
     match path {
         "/v1/cluster/policy" if method == "put" => r#"{"voters":3}"#,
         _ if method != "post" => "",
