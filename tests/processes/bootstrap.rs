@@ -285,3 +285,16 @@ fn a_node_behind_address_translation_is_reached_at_what_it_advertises() {
         if status.is_alive("n2") { Err("it is".to_owned()) } else { Ok(()) }
     });
 }
+
+#[test]
+fn nodes_with_peers_but_without_an_expected_size_name_the_missing_setting() {
+    let mut cluster = expecting(2);
+    for node in 0..2 {
+        cluster.recipe_mut(node).flags.drain(..2);
+        cluster.restart(node);
+    }
+    cluster.wait_for_log(0, "bootstrap-expect");
+    let log = cluster.log_text(0);
+    let mut failures = log.lines().filter(|line| line.contains("not added yet"));
+    assert!(failures.all(|line| !line.contains(cluster.addr(0))), "{log}");
+}

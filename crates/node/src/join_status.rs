@@ -9,6 +9,11 @@ use quorate_replica::Replica;
 use crate::config::{Config, JoinMode};
 use crate::rejection::is_permanent_refusal;
 
+/// Replaces the rejection of a peer that is itself waiting to join.
+const NO_CLUSTER_YET: &str = "that node is in no cluster either. To create a new cluster, start all \
+    of its nodes with the setting bootstrap-expect, as in `quorate serve --bootstrap-expect 3`, or \
+    start exactly one node with the setting bootstrap";
+
 /// The results of this node's latest attempts to join a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct JoinStatus {
@@ -58,14 +63,23 @@ impl JoinStatus {
         (addr, error): (&str, &DialError),
         is_expected: bool,
     ) {
-        let reason = error.to_string();
+        self.record(replica, addr, error.to_string(), is_expected);
+        self.is_refused =
+            matches!(error, DialError::Refused(reason) if is_permanent_refusal(reason));
+    }
+
+    /// Records that the node at `addr` is in no cluster, and explains how to create a cluster.
+    pub(crate) fn record_missing_cluster(&mut self, replica: &mut Replica, addr: &str) {
+        self.record(replica, addr, NO_CLUSTER_YET.to_owned(), false);
+        self.is_refused = false;
+    }
+
+    fn record(&mut self, replica: &mut Replica, addr: &str, reason: String, is_expected: bool) {
         replica.set_waits_for(format!("{addr}: {reason}"));
         if !is_expected && self.logged.get(addr) != Some(&reason) {
             tracing::warn!(addr, error = reason, "not added yet");
             self.logged.insert(addr.to_owned(), reason);
         }
-        self.is_refused =
-            matches!(error, DialError::Refused(reason) if is_permanent_refusal(reason));
     }
 
     /// Returns why this node is still waiting to join, and whether an operator must intervene.

@@ -154,15 +154,26 @@ pub(crate) async fn join(node: Node) {
         };
         if let Err(error) = request_join(&node, &addr).await {
             let is_expected = is_shard && env.clock.now().since(started_at) < PASSING_REFUSAL;
-            node.with(|it| {
-                it.local.join_status.record_failure(&mut it.replica, (&addr, &error), is_expected);
-            });
+            node.with(|driver| record_join_failure(driver, (&addr, &error), is_expected));
         } else {
             // The join request was accepted, and the cluster will connect to this node. Until then,
             // retry the same address.
             addrs.push_front(addr);
         }
         env.clock.sleep(JOIN_RETRY_INTERVAL).await;
+    }
+}
+
+fn record_join_failure(driver: &mut Driver, (addr, error): (&str, &DialError), is_expected: bool) {
+    let Driver { local, replica, .. } = driver;
+    let is_in_no_cluster =
+        matches!(error, DialError::Refused(reason) if reason == crate::outcome::IN_NO_CLUSTER);
+    if !is_in_no_cluster || local.is_shard() {
+        return local.join_status.record_failure(replica, (addr, error), is_expected);
+    }
+    // All nodes usually have the same list of peers, so a node also asks itself.
+    if addr != local.info(replica).peer_addr {
+        local.join_status.record_missing_cluster(replica, addr);
     }
 }
 
