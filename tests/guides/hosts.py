@@ -21,8 +21,6 @@ PRIVATE_DIRECTORIES = ["/etc/quorate", "/var/lib", "/var/log"]
 ADDRESSES = {f"n{number}": f"10.0.0.{number}" for number in range(1, 7)} | {"standby": "10.1.0.1", "us2": "10.1.0.2", "us3": "10.1.0.3"}
 CONFIG = "/etc/quorate/quorate.toml"
 S3_ADDRESS = "127.0.0.1:9000"
-# The leader also changes the membership by itself, for example to record a zone. This error tells the operator to retry.
-MEMBERSHIP_BUSY = "Nothing was changed: another change of members is under way"
 
 
 class CommandFailed(Exception):
@@ -83,14 +81,8 @@ class Host:
         print(f"{self.name}$ {command.text}")
         is_assignment = re.match(r"(export )?\w+=", command.text)
         script = f"set -a\n{command.text}\nenv -0" if is_assignment else command.text
-
-        def attempt() -> subprocess.CompletedProcess[str] | None:
-            done = subprocess.run(self._arguments(script), cwd=self.path("."), env=self.shell_variables,
-                                  capture_output=True, text=True, timeout=DEADLINE_SECONDS)
-            return None if done.returncode != 0 and MEMBERSHIP_BUSY in done.stderr else done
-
-        result = until("no other membership change is in progress", attempt)
-        assert result is not None
+        result = subprocess.run(self._arguments(script), cwd=self.path("."), env=self.shell_variables,
+                                capture_output=True, text=True, timeout=DEADLINE_SECONDS)
         if result.returncode != 0:
             raise CommandFailed(f"`{command.text}` exited with {result.returncode}:\n{result.stdout}{result.stderr}")
         command.original.was_executed = True

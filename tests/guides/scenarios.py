@@ -101,7 +101,7 @@ def replace_machines(cluster: Cluster, page: Page) -> None:
     cluster.create(zones=True)
     cluster.run(page["member policy"])
     cluster.hosts["n4"].start(page["serve"])
-    until("n4 is a spare with a zone", lambda: re.search(r"n4 .* eu-1a +spare", cluster.run(page["member list"])))
+    until("n4 is a spare", lambda: re.search(r"n4 .* spare", cluster.run(page["member list"])))
     cluster.run("quorate member policy --replace-after 3s")
     cluster.n3.stop()
     cluster.expect_voters("n1 n2 n4")

@@ -342,3 +342,22 @@ fn status_can_be_watched_and_the_doctor_finds_what_is_wrong() {
         if ended.code == Some(1) && found { Ok(()) } else { Err(all) }
     });
 }
+
+#[test]
+fn concurrent_membership_changes_wait_for_each_other() {
+    let cluster = Cluster::with_stable_leader(3, &[]);
+    let addrs = cluster.addrs();
+    std::thread::scope(|scope| {
+        for addr in &addrs {
+            scope.spawn(move || {
+                for minutes in 1..=10 {
+                    let body = format!(r#"{{"voters":3,"replace_after":"{minutes}m"}}"#);
+                    let answer =
+                        http::request(addr, "PUT /v1/cluster/policy", &[], body.as_bytes())
+                            .unwrap();
+                    assert_eq!(answer.status, 204, "{}", answer.text());
+                }
+            });
+        }
+    });
+}

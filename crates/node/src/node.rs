@@ -1,6 +1,7 @@
 //! Provides the public interface of a member: starting it, opening sessions, serving peer
 //! connections and shutting down.
 
+mod retry;
 mod settings;
 
 use std::cell::{Cell, RefCell};
@@ -406,7 +407,16 @@ impl Api for Node {
         let node = self.clone();
         Box::pin(async move {
             match request {
-                AdminRequest::Join { id, addr, place } => node.join_member(id, &addr, place).await,
+                AdminRequest::Join { id, addr, place } => {
+                    node.retry_while_busy(|| node.join_member(id.clone(), &addr, place.clone()))
+                        .await
+                }
+                AdminRequest::Leave { .. }
+                | AdminRequest::Promote { .. }
+                | AdminRequest::Demote { .. }
+                | AdminRequest::SetPolicy(_) => {
+                    node.retry_while_busy(|| node.administer_once(request.clone())).await
+                }
                 AdminRequest::ReadLog { index } => node.read_log(index),
                 AdminRequest::ListLog { before, limit } => {
                     let (reply_sender, answer) = oneshot::channel();
@@ -440,10 +450,7 @@ impl Api for Node {
                     });
                     answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped")))
                 }
-                request => {
-                    let answer = node.ask_leader(request);
-                    answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped")))
-                }
+                request => node.administer_once(request).await,
             }
         })
     }

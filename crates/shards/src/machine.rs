@@ -253,10 +253,6 @@ impl Machine {
                 Box::pin(removal::demote(self.clone(), member, caution))
             }
             AdminRequest::Promote { member } => Box::pin(removal::promote(self.clone(), member)),
-            AdminRequest::SetPolicy(_) => {
-                let machine = self.clone();
-                Box::pin(async move { machine.ask_root(request).await })
-            }
             AdminRequest::Shards(order) => {
                 let env = self.0.env.clone();
                 let root = self.root().clone();

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use quorate_api::error::cause::Cause;
 use quorate_api::placement::{Move, Wanted};
 use quorate_api::status::Role;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
@@ -98,22 +97,6 @@ impl Machine {
         }
     }
 
-    /// Sends an administrative request to the root group, and retries while the group is busy. The
-    /// root group allows one membership change at a time, and each step of a split or a move counts
-    /// as such a change.
-    pub(super) async fn ask_root(&self, request: AdminRequest) -> Result<AdminReply, Error> {
-        let clock = &self.0.env.clock;
-        let deadline = clock.now() + RETRY_TIMEOUT;
-        loop {
-            match self.root().administer(request.clone()).await {
-                Err(error)
-                    if Cause::ChangeInProgress.is_cause_of(&error) && clock.now() < deadline => {}
-                outcome => return outcome,
-            }
-            clock.sleep(REPORT_EVERY / 4).await;
-        }
-    }
-
     /// Stores the layout that `change` computes from the current cluster state. If `change` returns
     /// an error message, replies with a refusal that contains the message.
     pub(super) async fn change_layout(
@@ -196,8 +179,10 @@ pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview, watchdog:
     for emptied in leaving.filter(|node| is_empty(&node.id) || !node.alive) {
         let member = emptied.id.clone();
         let caution = Caution::KeepMajority;
-        let removing = root.administer(AdminRequest::Leave { member, caution });
-        machine.spawn_exclusive(Work::Remove(emptied.node), async {
+        let root = root.clone();
+        machine.spawn_exclusive(Work::Remove(emptied.node), async move {
+            // Never retry: the conflicting change may be the cancellation of this removal.
+            let removing = root.administer_once(AdminRequest::Leave { member, caution });
             removing.await == Ok(AdminReply::Done)
         });
     }

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use quorate_api::error::cause::Cause;
-use quorate_api::{AdminReply, AdminRequest, Caution, Error};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error};
 use quorate_node::shards::Layout;
 
 use super::Machine;
@@ -31,7 +31,7 @@ pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -
     let overview = machine.overview();
     let is_still_placed = overview.has_placement() && overview.machine(&member).is_some();
     if caution == Caution::Force && (has_failed || (outcome.is_err() && is_still_placed)) {
-        return machine.ask_root(AdminRequest::Leave { member, caution }).await;
+        return machine.root().administer(AdminRequest::Leave { member, caution }).await;
     }
     outcome
 }
@@ -39,7 +39,8 @@ pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -
 async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
     let clock = &machine.0.env.clock;
     let caution = Caution::KeepMajority;
-    let leave = || machine.ask_root(AdminRequest::Leave { member: member.to_owned(), caution });
+    let leave =
+        || machine.root().administer(AdminRequest::Leave { member: member.to_owned(), caution });
     match leave().await {
         Err(error) if Cause::VoterInShard.is_cause_of(&error) => {}
         outcome => return outcome,
@@ -47,7 +48,11 @@ async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
     if machine.current_overview().await?.has_placement() {
         return decommission(machine, member).await;
     }
-    match machine.ask_root(AdminRequest::Demote { member: member.to_owned(), caution }).await {
+    match machine
+        .root()
+        .administer(AdminRequest::Demote { member: member.to_owned(), caution })
+        .await
+    {
         Ok(AdminReply::Done) => {}
         outcome => return outcome,
     }
@@ -135,7 +140,7 @@ pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -
     {
         return Ok(AdminReply::Refused(why));
     }
-    machine.ask_root(AdminRequest::Demote { member, caution }).await
+    machine.root().administer(AdminRequest::Demote { member, caution }).await
 }
 
 /// Promotes the node `member` to a voter. If the node's replicas are being moved away for a
@@ -145,7 +150,7 @@ pub(super) async fn promote(machine: Machine, member: String) -> Outcome {
     let Some(row) =
         overview.machine(&member).filter(|node| overview.layout.leaving.contains(&node.node))
     else {
-        return machine.ask_root(AdminRequest::Promote { member }).await;
+        return machine.root().administer(AdminRequest::Promote { member }).await;
     };
     let cancel_removal = |overview: &ClusterOverview| {
         let mut next = Layout::clone(&overview.layout);
