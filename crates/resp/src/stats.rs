@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
+use quorate_api::scope::CrossSlot;
 use quorate_api::{ErrorCode, ReplyError, Status};
 use quorate_env::Mono;
 
@@ -45,6 +46,8 @@ pub(crate) struct Counters {
     /// Subscribers that read too slowly.
     pub(crate) cut: Cell<u64>,
     errors: RefCell<BTreeMap<String, u64>>,
+    /// The requests that have failed with CROSSSLOT.
+    pub(crate) cross_slot: RefCell<CrossSlot>,
     /// The figures of each command.
     pub(crate) calls: Calls,
     /// The current second, its commands, and those of the second before.
@@ -135,6 +138,7 @@ impl Counters {
         self.totals().into_iter().for_each(|counter| counter.set(0));
         self.calls.reset();
         self.errors.borrow_mut().clear();
+        self.cross_slot.take();
     }
 
     /// Adds everything except the rate from `other`, and clears `other`.
@@ -143,6 +147,10 @@ impl Counters {
             add(total, more.take());
         }
         self.calls.take_from(&other.calls);
+        let CrossSlot { mut count, last_ms, names } = other.cross_slot.take();
+        for name in names {
+            self.cross_slot.borrow_mut().note(&name, std::mem::take(&mut count), last_ms);
+        }
         let mut errors = self.errors.borrow_mut();
         for (word, count) in other.errors.take() {
             let fits = errors.len() < ERROR_KINDS_MAX || errors.contains_key(&word);
@@ -185,6 +193,19 @@ mod tests {
         (0..1000).for_each(|number| count(&format!("MINE{number} text")));
         count("WRONGTYPE is still counted");
         assert_eq!((errors().len(), errors().values().sum()), (ERROR_KINDS_MAX + 1, 1006));
+    }
+
+    #[test]
+    fn cross_slot_errors_of_a_front_thread_are_added_once_and_reset() {
+        let (main, front) = (Counters::default(), Counters::default());
+        front.cross_slot.borrow_mut().note("EXEC", 2, 5);
+        front.cross_slot.borrow_mut().note("EVAL", 1, 7);
+        let expected = front.cross_slot.borrow().clone();
+        main.take_from(&front);
+        main.take_from(&front);
+        assert_eq!(*main.cross_slot.borrow(), expected);
+        main.clear();
+        assert_eq!(main.cross_slot.take(), CrossSlot::default());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Records the count, errors and duration of a connection's commands for INFO.
 
-use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, command};
+use quorate_api::scope::is_cross_slot;
+use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, ReplyError, command};
 
 use super::Session;
 use crate::calls::Counted;
@@ -28,6 +29,7 @@ impl Session {
                     self.note_replica_denial(error);
                     self.server.counters.count_reply(error);
                     self.server.counters.calls.fail(of);
+                    self.note_cross_slot(Some(of), error);
                 }
                 commands += 1;
             }
@@ -44,6 +46,7 @@ impl Session {
             Ok(Reply::Error(error)) => {
                 self.note_replica_denial(error);
                 counters.count_reply(error);
+                self.note_cross_slot(of, error);
                 error.code != ErrorCode::Oom
             }
             Err(failure) => {
@@ -62,6 +65,19 @@ impl Session {
             }
             None => {}
         }
+    }
+
+    /// Records a CROSSSLOT error for the doctor. Only the command's name is kept, because every
+    /// user who may run INFO can read the record.
+    #[cold]
+    fn note_cross_slot(&self, of: Option<Counted>, error: &ReplyError) {
+        if !is_cross_slot(error) {
+            return;
+        }
+        let spec = of.and_then(|of| command::all().find(|spec| of.is(spec.id)));
+        let name = spec.map_or("other", |spec| spec.name);
+        let now_ms = self.server.env.clock.wall_ms();
+        self.server.counters.cross_slot.borrow_mut().note(name, 1, now_ms);
     }
 
     /// Brings the statistics up to date in the middle of a turn, for INFO.

@@ -17,6 +17,12 @@ pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
             lines.put(&name, format_args!("running={running},waiting={waiting}"));
         }
     }
+    let errors = facts.session.server.counters.cross_slot.borrow().clone();
+    if errors.count > 0 {
+        lines.put("cross_slot_errors", errors.count);
+        lines.put("cross_slot_errors_last_ms", errors.last_ms);
+        lines.put("cross_slot_errors_commands", errors.names.join(","));
+    }
     for (name, texts) in
         [("change", facts.status.changes()), ("obstacle", facts.status.obstacles())]
     {
