@@ -49,8 +49,9 @@ test("the plan proposes a split, and the shards then show their namespaces as te
   const own = await new Node(t, "n1", ["--bootstrap"]).start().answers("readyz");
   const page = await open(t, own.url, { failures: /status of 50[34]/ });
   const [plan, shards] = [card(page, "Split plan"), card(page, "Shards")];
-  // The shortest watch that the page offers takes ten seconds.
-  await page.route("**/shards/plan", (route) => route.continue({ postData: '{"watch_ms":1500}' }));
+  // The shortest watch that the page offers takes ten seconds, and this load justifies no split.
+  const postData = '{"watch_ms":1500,"all":true}';
+  await page.route("**/shards/plan", (route) => route.continue({ postData }));
   await click(plan, "Watch traffic");
   await until("the plan appears", async () => {
     await own.run(["GET", "<b>:1"]);

@@ -85,8 +85,11 @@ class Trial:
         bullmq.stop("slow")
 
     def apply_plan(self) -> None:
-        plan = self.quorate("shard", "plan", "--watch", "5s")
+        # The programs are too slow to need shards, and the host may have few cores.
+        plan = self.quorate("shard", "plan", "--all", "--watch", "5s")
         print(plan)
+        if "quorate shard split --prefix bull:" not in plan.splitlines():
+            raise Failed("the plan must keep all queues of BullMQ in one namespace")
         for line in plan.splitlines():
             if line.strip().startswith("quorate shard "):
                 words = [*shlex.split(line, comments=True)[1:], "--yes", "--watch", "3s"]

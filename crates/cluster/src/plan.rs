@@ -13,13 +13,15 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_api::Status;
 use quorate_api::namespace::Namespaces;
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 
+use self::proposals::Benefit;
 pub use self::recorder::{Recorder, Visibility};
 use self::rules::Rules;
 pub use self::summary::Summary;
@@ -36,6 +38,15 @@ pub struct Change<'a> {
     pub prefixes: &'a [Prefix],
     /// True if the namespace will be spread by hash slots.
     pub spreads: bool,
+}
+
+/// The splits that a plan proposes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// Only the splits that can raise throughput, given the load and the CPU cores.
+    Helpful,
+    /// Every split that breaks no observed request.
+    All,
 }
 
 /// The layouts before and after a [`Change`], under which a watch routes each request.
@@ -116,9 +127,26 @@ impl Watched {
         report::plan(self, &[])
     }
 
-    /// Proposes splits of the cluster with the shard map `map`.
-    pub fn propose(&mut self, map: &ShardMap) -> Plan {
-        let groups = proposals::propose(&mut self.summary, &self.labels, map);
+    /// Proposes splits of the cluster whose root group has `status`.
+    pub fn propose(&mut self, status: &Status, selection: Selection) -> Plan {
+        let benefit = match selection {
+            Selection::All => Benefit::ANY,
+            Selection::Helpful => {
+                let shards_max = self.summary.cores.map(|cores| shards_for_cores(status, cores));
+                Benefit::new(self.duration, shards_max)
+            }
+        };
+        let map = status.layout.as_ref().map(|layout| layout.map.clone()).unwrap_or_default();
+        let groups = proposals::propose(&mut self.summary, &self.labels, &map, benefit);
         report::plan(self, &groups)
     }
+}
+
+/// Returns the number of shards at which each node stores one replica for each of its `cores`.
+/// Until the first balance, every node stores every shard.
+fn shards_for_cores(status: &Status, cores: usize) -> usize {
+    let placement = status.layout.iter().flat_map(|layout| &layout.placement);
+    let nodes = BTreeSet::from_iter(placement.clone().flatten()).len();
+    let replicas = placement.map(Vec::len).max().unwrap_or(0);
+    (cores * nodes).checked_div(replicas).unwrap_or(cores)
 }

@@ -16,7 +16,7 @@ use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 use quorate_api::{Error, Reply, Status};
-use quorate_cluster::plan::{Change, Layouts, WATCH_MAX};
+use quorate_cluster::plan::{Change, Layouts, Selection, WATCH_MAX};
 use serde::Deserialize;
 
 use crate::client::{Client, Through};
@@ -27,8 +27,10 @@ use crate::{answer, json, query};
 
 pub(crate) const PATH: &str = "/v1/cluster/shards/plan";
 const WATCH_DEFAULT: Duration = Duration::from_secs(60);
-const EXPECTED: &str =
-    r#"{"watch_ms":60000,"prefixes":[{"prefix":"a:"}],"spread":false}, where all are optional"#;
+const EXPECTED: &str = concat!(
+    r#"{"watch_ms":60000,"all":false} or {"prefixes":[{"prefix":"a:"}],"spread":false}"#,
+    ", where every field is optional"
+);
 
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route(PATH, post(plan)).route(nodes::PATH, post(nodes::serve))
@@ -42,6 +44,8 @@ struct PlanRequest {
     prefixes: Vec<JsonPrefix>,
     #[serde(default)]
     spread: bool,
+    #[serde(default)]
+    all: bool,
 }
 
 impl PlanRequest {
@@ -94,7 +98,8 @@ async fn plan(Through(client): Through, request: Request) -> Result<Response, Pr
         }
     }
     let is_check = !asked.prefixes.is_empty() || asked.spread;
-    let mut plan = if is_check { watched.check() } else { watched.propose(&map) };
+    let selection = if asked.all { Selection::All } else { Selection::Helpful };
+    let mut plan = if is_check { watched.check() } else { watched.propose(&before, selection) };
     if map_of(&after).namespaces() != map.namespaces() {
         plan.warnings.push("The namespaces changed during the watch. Watch again.".to_owned());
     }

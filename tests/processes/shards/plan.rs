@@ -12,7 +12,7 @@ fn a_plan_sees_undeclared_keys_on_the_leader_and_reports_an_unreachable_node() {
     let mut cluster = Cluster::of(3);
     let followers = cluster.followers();
     let addr = cluster.addr(followers[0]).to_owned();
-    let args = ["shard", "plan", "--watch", "300ms", "--addr", &addr];
+    let args = ["shard", "plan", "--all", "--watch", "300ms", "--addr", &addr];
     until("the plan joins the script's prefixes", LONG, || {
         let ended = thread::scope(|scope| {
             let planning = scope.spawn(|| run(&args));
@@ -69,4 +69,21 @@ fn a_split_between_the_queues_of_an_idle_worker_is_refused() {
     });
     let text = refused(&["shard", "split", "--prefix", "high:", "--watch", "1s", "--addr", addr]);
     assert!(text.contains(r#"sent BLPOP with "high:jobs" and "low:jobs""#), "{text}");
+}
+
+#[test]
+fn a_quiet_application_gets_a_command_only_on_request() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    // A blocked command counts once in every watch.
+    let mut worker = connect(addr).unwrap();
+    let pop = command(&["BLPOP", "bull:mail:wait", "bull:mail:marker", "0"]).get_packed_command();
+    worker.send_packed_command(&pop).unwrap();
+    let args = ["shard", "plan", "--watch", "100ms", "--addr", addr];
+    until("the plan sees the worker", LONG, || {
+        let text = done(&[&args[..], &["--all"]].concat());
+        if text.ends_with("\nquorate shard split --prefix bull:\n") { Ok(()) } else { Err(text) }
+    });
+    let text = done(&args);
+    assert!(text.contains("would not help") && text.ends_with("No split is proposed.\n"), "{text}");
 }

@@ -14,7 +14,7 @@ use quorate_cluster::documents::plan::Plan;
 use quorate_cluster::documents::policy::PolicyView;
 use quorate_cluster::documents::prefix::Prefixes;
 use quorate_cluster::documents::shards::ShardList;
-use quorate_cluster::plan::Change;
+use quorate_cluster::plan::{Change, Selection};
 use serde_json::{Value, json};
 
 use super::{Done, Operation, segment};
@@ -160,8 +160,9 @@ fn watch_traffic(duration: Duration, body: Value) -> Operation<Plan> {
 }
 
 /// Watches the traffic for `duration`, and proposes splits.
-pub fn plan_splits(duration: Duration) -> Operation<Plan> {
-    watch_traffic(duration, json!({}))
+pub fn plan_splits(duration: Duration, selection: Selection) -> Operation<Plan> {
+    let all = (selection == Selection::All).then_some(true.into());
+    watch_traffic(duration, with_field(json!({}), "all", all))
 }
 
 /// Watches the traffic for `duration`, and reports the requests that `change` would break.

@@ -1,8 +1,13 @@
-//! Groups the observed prefixes into applications, and proposes a command for each application.
+//! Groups the observed prefixes into applications, and proposes a split for each application that
+//! would benefit from one.
+//!
+//! A split can't be undone, and a watch sees only a sample of the traffic. When in doubt, the plan
+//! therefore keeps keys together, and proposes nothing.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::namespace::Namespaces;
@@ -14,8 +19,40 @@ use super::summary::{ClientInfo, Row, Summary};
 
 /// The number of groups in a plan.
 pub(super) const GROUPS_MAX: usize = 32;
-/// The number of shards that a plan proposes for a cache.
-const CACHE_SHARDS: usize = 4;
+/// The most shards that a plan proposes for a cache.
+const CACHE_SHARDS_MAX: usize = 4;
+/// The requests per second that each side of a split must receive. Below this rate, even scripts
+/// use a small part of one core, so another shard only adds fsyncs and threads.
+const SHARD_RATE_MIN: u64 = 1000;
+
+/// The conditions under which a split can raise throughput.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Benefit {
+    /// The requests that each resulting shard must have received during the watch.
+    requests_min: u64,
+    /// The number of shards for which the nodes have CPU cores.
+    shards_max: usize,
+}
+
+impl Benefit {
+    /// Accepts every split, for an operator who separates applications for another reason.
+    pub(super) const ANY: Self = Self { requests_min: 0, shards_max: usize::MAX };
+
+    /// Returns the conditions for a watch that lasted for `duration`.
+    pub(super) fn new(duration: Duration, shards_max: Option<usize>) -> Self {
+        let requests_min = (duration.as_millis() * u128::from(SHARD_RATE_MIN)).div_ceil(1000);
+        Self {
+            requests_min: requests_min.try_into().unwrap_or(u64::MAX),
+            shards_max: shards_max.unwrap_or(usize::MAX),
+        }
+    }
+
+    /// Returns the number of shards that `requests` can keep busy.
+    fn shards_for(self, requests: u64) -> usize {
+        let shards = requests.checked_div(self.requests_min).unwrap_or(u64::MAX);
+        shards.try_into().unwrap_or(usize::MAX)
+    }
+}
 
 /// Prefixes that belong in one namespace.
 #[derive(Debug)]
@@ -30,37 +67,46 @@ pub(super) struct Group {
 }
 
 /// Returns the busiest groups, in descending order. Each command assumes the earlier commands.
-pub(super) fn propose(summary: &mut Summary, labels: &Labels, map: &ShardMap) -> Vec<Group> {
+pub(super) fn propose(
+    summary: &mut Summary,
+    labels: &Labels,
+    map: &ShardMap,
+    benefit: Benefit,
+) -> Vec<Group> {
     join_searched(summary);
     join_families(summary, labels);
     // The new rows of parents can also lie under a pattern.
     join_searched(summary);
-    let requests = |rows: &[&Row]| rows.iter().map(|row| row.requests).sum::<u64>();
     let mut all = summary.groups();
-    all.sort_by_key(|rows| Reverse(requests(rows)));
+    all.sort_by_key(|rows| Reverse(requests_of(rows)));
     let map = if map.count() == 0 { first_map() } else { map.clone() };
-    let mut planner = Planner { shards: map.count().into(), map, all: &all };
+    let mut planner = Planner { shards: map.count().into(), map, all: &all, benefit };
     let mut groups = Vec::new();
     for rows in all.iter().take(GROUPS_MAX) {
         let mut clients = Vec::new();
         rows.iter().flat_map(|row| &row.clients).for_each(|client| client.add_to(&mut clients));
-        let prefixes = outermost(rows);
+        let (prefixes, requests) = (outermost(rows), requests_of(rows));
         let mut shards = 1;
         let mut note = None;
         if rows.iter().all(|row| labels.is_cache(&row.label)) {
             match rows.iter().find_map(|row| row.prevents_spreading.as_ref()) {
                 Some(why) => note = Some(format!("spreading this cache would break {why}")),
-                None => shards = CACHE_SHARDS,
+                None => shards = planner.shards_for_cache(&prefixes, requests),
             }
         }
-        let (command, note) = match planner.command(&prefixes, shards) {
-            Ok(command) => (Some(command), note),
-            Err(why) => (None, note.or(Some(why))),
+        let (command, note) = match (planner.command(&prefixes, requests, shards), note) {
+            (Ok(command), note) => (Some(command), note),
+            (Err(why), None) => (None, Some(why)),
+            (Err(why), Some(note)) => (None, Some(format!("{why}; {note}"))),
         };
         let writes = rows.iter().map(|row| row.writes).sum();
-        groups.push(Group { prefixes, requests: requests(rows), writes, clients, command, note });
+        groups.push(Group { prefixes, requests, writes, clients, command, note });
     }
     groups
+}
+
+fn requests_of(rows: &[&Row]) -> u64 {
+    rows.iter().map(|row| row.requests).sum()
 }
 
 /// Returns the map of an unsharded cluster after its fork into shard 1.
@@ -84,9 +130,8 @@ fn join_searched(summary: &mut Summary) {
     }
 }
 
-/// Joins prefixes such as `rq:job:` and `rq:worker:` with their parent, because they are usually
-/// record types of one application. They stay separate only if they look like BullMQ's queues: each
-/// has its own scripts, no two were used together, and the parent has no keys of its own.
+/// Joins prefixes such as `rq:job:` and `rq:worker:` with their parent, because they belong to one
+/// application. That also holds for BullMQ's queues, which only the rare requests of a flow combine.
 fn join_families(summary: &mut Summary, labels: &Labels) {
     let mut families = BTreeMap::<Label, BTreeSet<Label>>::new();
     for row in &summary.rows {
@@ -98,13 +143,9 @@ fn join_families(summary: &mut Summary, labels: &Labels) {
     }
     // Order matters: a longer parent gets its row before it is examined as a child.
     for (parent, children) in families.iter().rev() {
-        let rows = Vec::from_iter(summary.rows.iter().filter(|row| children.contains(&row.label)));
-        let mut groups = BTreeSet::from_iter(rows.iter().map(|row| row.group));
-        let are_queues = groups.len() == rows.len()
-            && rows.iter().all(|row| row.has_scripts)
-            && summary.rows.iter().all(|row| row.label != *parent);
-        let stay_separate = parent.1.is_empty() || are_queues;
-        if summary.has_overflowed || !stay_separate {
+        let rows = summary.rows.iter().filter(|row| children.contains(&row.label));
+        let mut groups = BTreeSet::from_iter(rows.map(|row| row.group));
+        if summary.has_overflowed || !parent.1.is_empty() {
             groups.insert(summary.row(parent).group);
             summary.join(&groups);
         }
@@ -124,11 +165,24 @@ struct Planner<'a> {
     /// The number of shards after the commands so far.
     shards: usize,
     all: &'a [Vec<&'a Row>],
+    benefit: Benefit,
 }
 
 impl Planner<'_> {
+    /// Returns the number of shards that a cache's traffic and the remaining cores justify.
+    fn shards_for_cache(&self, prefixes: &[Prefix], requests: u64) -> usize {
+        let own = usize::from(self.map.namespaces().find(prefixes).is_some());
+        let available = self.benefit.shards_max.saturating_sub(self.shards - own);
+        self.benefit.shards_for(requests).min(available).clamp(1, CACHE_SHARDS_MAX)
+    }
+
     /// Returns the command that gives `prefixes` their own `shards`, or the reason against it.
-    fn command(&mut self, prefixes: &[Prefix], shards: usize) -> Result<String, String> {
+    fn command(
+        &mut self,
+        prefixes: &[Prefix],
+        requests: u64,
+        shards: usize,
+    ) -> Result<String, String> {
         let existing = self.map.namespaces().find(prefixes);
         if existing.is_some_and(|it| shards == 1 || self.map.namespaces().is_spread(it)) {
             return Err("these keys already have their own namespace".to_owned());
@@ -146,11 +200,39 @@ impl Planner<'_> {
         if total > SHARDS_MAX {
             return Err(format!("a cluster can have at most {SHARDS_MAX} shards"));
         }
-        if existing.is_none() {
-            self.map = self.after_split(prefixes, shards)?;
+        let after = existing.is_none().then(|| self.after_split(prefixes, shards)).transpose()?;
+        if shards == 1 {
+            self.check_load(prefixes, requests)?;
+        }
+        if total > self.benefit.shards_max {
+            return Err("another shard would not help, because the nodes would have more shards \
+                        than CPU cores"
+                .to_owned());
+        }
+        if let Some(after) = after {
+            self.map = after;
         }
         self.shards = total;
         Ok(command)
+    }
+
+    /// Checks that moving `prefixes` to one new shard divides a significant load.
+    fn check_load(&self, prefixes: &[Prefix], requests: u64) -> Result<(), String> {
+        if self.benefit.shards_for(requests) == 0 {
+            return Err(format!("a shard would not help below {SHARD_RATE_MIN} requests/s"));
+        }
+        let parent = prefixes.first().map(|it| self.map.shard_of_key(it.db(), it.bytes()));
+        let is_in_parent =
+            |row: &&&Row| Some(self.map.shard_of_key(row.label.0, &row.label.1)) == parent;
+        let total: u64 =
+            self.all.iter().flatten().filter(is_in_parent).map(|row| row.requests).sum();
+        if self.benefit.shards_for(total.saturating_sub(requests)) == 0 {
+            return Err(format!(
+                "a shard would not help, because the keys that stay behind receive fewer than \
+                 {SHARD_RATE_MIN} requests/s"
+            ));
+        }
+        Ok(())
     }
 
     /// Plans the split, and checks the other groups, whose prefixes can lie under `prefixes`.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::namespace::Namespaces;
+use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::scope::{CrossSlot, FullScope, is_divided};
 use quorate_api::traffic::{Observed, Observer, Origin, ScriptRun};
 
-use super::labels::Labels;
+use super::labels::{Label, Labels};
 use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
 use super::summary::{CALLERS_MAX, ClientInfo, EXAMPLES_MAX, Example, Summary};
 
@@ -14,6 +14,8 @@ const SHOWN_BYTES_MAX: usize = 96;
 const SHOWN_COMMANDS_MAX: usize = 6;
 /// The number of connections whose last write is remembered.
 const PIPELINES_MAX: usize = 4096;
+/// The number of pairs of a connection and a namespace whose last written key is remembered.
+const WRITERS_MAX: usize = 16 * 1024;
 
 /// The details of other clients that the watching user may see, as for MONITOR.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +33,14 @@ struct LastWrite {
     key: String,
 }
 
+/// A key that a connection has written.
+#[derive(Debug)]
+struct WrittenKey {
+    label: Label,
+    future: NamespaceId,
+    text: String,
+}
+
 /// The observer of one node during one watch.
 #[derive(Debug)]
 pub struct Recorder {
@@ -39,6 +49,8 @@ pub struct Recorder {
     spread_caches: Namespaces,
     visibility: Visibility,
     last_writes: BTreeMap<u64, LastWrite>,
+    /// The last key that each connection has written in each current namespace.
+    written_keys: BTreeMap<(u64, NamespaceId), WrittenKey>,
     /// The requests that were observed so far.
     pub summary: Summary,
 }
@@ -95,6 +107,7 @@ impl Observer for Recorder {
             let sender = self.describe_client(origin);
             self.record_callers(request, &sender);
             self.check_order(origin, request, &accesses);
+            self.join_written_keys(origin, request, &accesses);
             client = Some(sender);
         }
         self.count(request, &accesses, client.as_ref());
@@ -120,6 +133,7 @@ impl Recorder {
             rules,
             visibility,
             last_writes: BTreeMap::new(),
+            written_keys: BTreeMap::new(),
             summary: Summary::default(),
         }
     }
@@ -177,6 +191,45 @@ impl Recorder {
         }
         if !is_split_up {
             self.summary.join(&groups);
+        }
+    }
+
+    /// Joins the rows that one connection writes, because they belong to one application. Its
+    /// frequent requests may use one prefix each, while a rare request combines the prefixes: Sidekiq
+    /// enqueues with two commands, but clears a queue in a transaction.
+    ///
+    /// A listed cache is exempt, because the operator has declared its keys disposable.
+    fn join_written_keys(&mut self, origin: Origin<'_>, request: Observed<'_>, all: &[Access<'_>]) {
+        // HTTP requests have no connection ID.
+        if origin.id == 0 || !is_write(request) {
+            return;
+        }
+        for access @ &(usage, db, bytes) in all {
+            if usage != Usage::Key || self.rules.caches.contains(db, bytes) {
+                continue;
+            }
+            let label = self.labels.of_key(db, bytes);
+            let future = self.rules.future.of_key(db, bytes);
+            let writer = (origin.id, self.rules.current.of_key(db, bytes));
+            let last = self.written_keys.get(&writer);
+            if last.is_some_and(|last| last.label == label && last.future == future) {
+                continue;
+            }
+            let key = WrittenKey { label: label.clone(), future, text: describe_access(access) };
+            let Some(last) = self.written_keys.insert(writer, key) else { continue };
+            if last.future != future && self.summary.divided_writer.is_none() {
+                self.summary.divided_writer = Some(Example {
+                    client: Some(self.describe_client(origin)),
+                    command: "writes".to_owned(),
+                    keys: vec![last.text, describe_access(access)],
+                });
+            }
+            let groups =
+                [last.label, label].map(|it| self.summary.bounded_row(&self.labels, it).group);
+            self.summary.join(&groups.into());
+        }
+        while self.written_keys.len() > WRITERS_MAX {
+            self.written_keys.pop_first();
         }
     }
 

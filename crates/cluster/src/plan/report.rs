@@ -61,6 +61,17 @@ fn warnings(watched: &Watched, groups: &[Group]) -> Vec<String> {
     if let Some(example) = &summary.reordered {
         all.push(format!("After the split, some writes can take effect in any order: {example}."));
     }
+    if let Some(example) = &summary.divided_writer {
+        all.push(format!(
+            "The split probably divides one application, whose rare transactions or scripts can \
+             then fail: on one connection, {example}."
+        ));
+    }
+    if groups.iter().any(|group| group.command.is_some()) {
+        let text = "A split can't be undone, and raises throughput only if `quorate doctor` \
+                    reports a saturated thread.";
+        all.push(text.to_owned());
+    }
     all.push(format!(
         "A watch of {} can miss rare requests, such as those of a nightly job.",
         duration::show(watched.duration)

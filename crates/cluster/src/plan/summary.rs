@@ -77,6 +77,7 @@ pub(super) struct Row {
     pub(super) requests: u64,
     pub(super) writes: u64,
     pub(super) clients: Vec<ClientInfo>,
+    /// Only a coordinator of version 0.5.0 reads this field.
     pub(super) has_scripts: bool,
     /// True if a request needs all keys under the label in one shard, like KEYS in a script.
     pub(super) is_searched: bool,
@@ -97,6 +98,10 @@ pub struct Summary {
     pub(super) callers: BTreeMap<String, ClientInfo>,
     /// Two pipelined writes that would lose their order.
     pub(super) reordered: Option<Example>,
+    /// Two keys that one connection has written, and that the split would separate.
+    pub(super) divided_writer: Option<Example>,
+    /// The lowest number of CPU cores among the nodes that have reported theirs.
+    pub cores: Option<usize>,
 }
 
 impl Summary {
@@ -174,6 +179,8 @@ impl Summary {
         self.broken.extend(other.broken);
         self.callers.extend(other.callers);
         self.reordered = self.reordered.take().or(other.reordered);
+        self.divided_writer = self.divided_writer.take().or(other.divided_writer);
+        self.cores = self.cores.into_iter().chain(other.cores).min();
     }
 
     /// Returns the requests that would fail. A script gets its client from the client's node.

@@ -1,11 +1,13 @@
 //! Tests plans and checks with the requests of typical applications.
 
+use std::time::Duration;
+
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{Observed, Observer as _, Origin, ScriptRun};
 use quorate_api::{OwnedCall, Transaction, Watch};
 
-use super::proposals::propose;
+use super::proposals::{Benefit, propose};
 use super::recorder::{Recorder, Visibility};
 use super::rules::Rules;
 use super::summary::Summary;
@@ -19,13 +21,15 @@ fn call(line: &str) -> OwnedCall {
 }
 
 /// Sends `lines` in a pipeline. `A; B` is a transaction, and `A -> B` is a script that calls `B` on
-/// another node.
+/// another node. The line `reconnect` continues on a new connection.
 fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
     let [mut front, mut leader] = [(); 2].map(|()| Recorder::new(rules.clone(), visibility));
-    let origin =
+    let mut origin =
         Origin { id: 1, addr: "h:1", name: "web", user: b"ann", library: "py", is_pipelined: true };
     for line in lines {
-        if let Some((script, inner)) = line.split_once(" -> ") {
+        if *line == "reconnect" {
+            origin.id += 1;
+        } else if let Some((script, inner)) = line.split_once(" -> ") {
             let script = call(script);
             let run = ScriptRun::of(script.db, script.spec, script.args.as_args());
             front.observe(Observed::Command(origin, script.as_call()));
@@ -55,15 +59,22 @@ fn rules(map: &ShardMap) -> Rules {
     Rules::new(map, PrefixSet::new(caches).unwrap())
 }
 
-fn plan_for(map: &ShardMap, lines: &[&str]) -> String {
+fn plan_for(map: &ShardMap, benefit: Benefit, lines: &[&str]) -> String {
     let rules = rules(map);
-    let groups = propose(&mut watch(&rules, ALL, lines), &rules.labels(), map);
+    let groups = propose(&mut watch(&rules, ALL, lines), &rules.labels(), map, benefit);
+    assert!(groups.iter().all(|group| group.command.is_some() || group.note.is_some()));
     let commands = Vec::from_iter(groups.into_iter().filter_map(|group| group.command));
     commands.join(", ")
 }
 
 fn plan(lines: &[&str]) -> String {
-    plan_for(&ShardMap::default(), lines)
+    plan_for(&ShardMap::default(), Benefit::ANY, lines)
+}
+
+/// Plans the helpful splits for one second, in which each line is sent at its rate.
+fn plan_under_load(cores: usize, rates: &[(&str, usize)]) -> String {
+    let lines = Vec::from_iter(rates.iter().flat_map(|(line, rate)| vec![*line; *rate]));
+    plan_for(&ShardMap::default(), Benefit::new(Duration::from_secs(1), Some(cores)), &lines)
 }
 
 fn check(visibility: Visibility, lines: &[&str]) -> Summary {
@@ -74,10 +85,9 @@ fn check(visibility: Visibility, lines: &[&str]) -> Summary {
 
 #[test]
 fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first() {
-    let mail = "EVAL s 1 bull:mail: -> GET bull:mail:7:lock";
     assert_eq!(
-        plan(&["EVAL s 1 bull:sms:wait -> GET bull:sms:1", mail, mail]),
-        "quorate shard split --prefix bull:mail:, quorate shard split --prefix bull:sms:"
+        plan(&["GET a:1", "GET b:1", "GET b:2"]),
+        "quorate shard split --prefix b:, quorate shard split --prefix a:"
     );
     assert_eq!(
         plan(&["GET rq:job:1; GET rq:queues", "GET rq:worker:w"]),
@@ -92,8 +102,63 @@ fn typical_applications_get_their_natural_prefixes_and_the_busiest_comes_first()
 }
 
 #[test]
-fn only_requests_that_need_one_shard_join_prefixes() {
-    let divided = ["MGET a:1 b:1", "DEL a:1 b:1", "SCAN 0", "FLUSHDB"];
+fn the_queues_of_bullmq_stay_together_although_no_request_combined_them() {
+    let mail = "EVAL s 1 bull:mail: -> GET bull:mail:7:lock";
+    let report = "EVAL s 1 bull:report:wait -> GET bull:report:1";
+    assert_eq!(plan(&[mail, "reconnect", report]), "quorate shard split --prefix bull:");
+}
+
+#[test]
+fn the_keys_that_one_connection_writes_stay_together_except_for_a_listed_cache() {
+    let sidekiq = ["SADD queues default", "LPUSH queue:default job"];
+    assert_eq!(plan(&sidekiq), "");
+    assert_eq!(plan(&["SET a:1 1", "SET b:1 1"]), "quorate shard split --prefix a: --prefix b:");
+    assert_eq!(
+        plan(&["SET a:1 1", "SET cache:1 1", "reconnect", "SET b:1 1"]),
+        "quorate shard split --prefix a:, quorate shard grow 4 --prefix cache:, quorate shard \
+         split --prefix b:"
+    );
+}
+
+#[test]
+fn a_check_reports_a_connection_that_writes_on_both_sides() {
+    let apart = ["SET a:1 1", "GET b", "SET a:2 1", "reconnect", "SET b 1"];
+    assert!(check(ALL, &apart).divided_writer.is_none());
+    let example = check(ALL, &["SET a:1 1", "SET b 1"]).divided_writer.unwrap();
+    assert_eq!(example.keys, [r#""a:1""#, r#""b""#]);
+}
+
+#[test]
+fn a_split_is_proposed_only_if_both_sides_are_busy() {
+    assert_eq!(plan_under_load(8, &[("GET a:1", 2), ("GET b:1", 2), ("GET cache:1", 2)]), "");
+    assert_eq!(plan_under_load(8, &[("GET a:1", 3000), ("GET b:1", 999)]), "");
+    assert_eq!(
+        plan_under_load(8, &[("GET a:1", 3000), ("GET b:1", 1000), ("GET c:1", 10)]),
+        "quorate shard split --prefix a:"
+    );
+}
+
+#[test]
+fn a_plan_has_no_more_shards_than_cores_or_than_a_cache_keeps_busy() {
+    let applications = [("GET a:1", 1002), ("GET b:1", 1001), ("GET c:1", 1000)];
+    assert_eq!(plan_under_load(1, &applications), "");
+    assert_eq!(plan_under_load(2, &applications), "quorate shard split --prefix a:");
+    for (cores, rate, shards) in [(8, 2500, 2), (8, 5000, 4), (4, 5000, 3)] {
+        let expected = format!("quorate shard grow {shards} --prefix cache:");
+        assert_eq!(plan_under_load(cores, &[("GET cache:1", rate)]), expected);
+    }
+    assert_eq!(plan_under_load(2, &[("GET cache:1", 5000)]), "");
+}
+
+#[test]
+fn the_summary_of_version_0_5_is_readable() {
+    let sent = r#"{"rows":[],"has_overflowed":false,"broken":{},"callers":{},"reordered":null}"#;
+    assert_eq!(serde_json::from_str::<Summary>(sent).unwrap().cores, None);
+}
+
+#[test]
+fn reads_join_prefixes_only_if_they_need_one_shard() {
+    let divided = ["MGET a:1 b:1", "EXISTS a:1 b:1", "SCAN 0", "FLUSHDB"];
     assert_eq!(plan(&divided), "quorate shard split --prefix a:, quorate shard split --prefix b:");
     for line in ["RENAME a:1 b:1", "WATCH a:1; GET b:1", "EVAL s 1 a:1 -> KEYS b:*"] {
         assert_eq!(plan(&[line]), "quorate shard split --prefix a: --prefix b:", "{line}");
@@ -120,7 +185,7 @@ fn a_cache_is_spread_only_if_its_requests_permit_that() {
 #[test]
 fn keys_that_are_already_spread_get_no_command() {
     assert_eq!(
-        plan_for(&ShardMap::even(2), &["GET a:1", "2/GET a"]),
+        plan_for(&ShardMap::even(2), Benefit::ANY, &["GET a:1", "2/GET a"]),
         "quorate shard split --database 2"
     );
 }

@@ -113,7 +113,11 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
             Ok(Summary::default())
         }
         Message::Finish { id } => match client.tap.detach::<Attached>(id) {
-            Some(attached) => Ok(attached.recorder.summary),
+            Some(attached) => {
+                let mut summary = attached.recorder.summary;
+                summary.cores = env_of(client)?.tasks.usage().map(|usage| usage.cores);
+                Ok(summary)
+            }
             None => Err(Problem::new(
                 ProblemKind::Refused,
                 "The node has restarted, or the watch has expired. Watch again.",

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_client::http::{Server, operations};
 use quorate_cluster::documents::plan::Plan;
+use quorate_cluster::plan::Selection;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 
@@ -24,10 +25,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(&TABLE, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let duration = traffic::duration(&layers)?;
+    let selection = if layers.is_on("all")? { Selection::All } else { Selection::Helpful };
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     let response = executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
-        traffic::watch(&env, &server, &operations::plan_splits(duration), duration).await
+        traffic::watch(&env, &server, &operations::plan_splits(duration, selection), duration).await
     })?;
     if output == Output::Json {
         return Ok(writeln!(out, "{:#}", response.json)?);
