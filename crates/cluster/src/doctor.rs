@@ -14,6 +14,7 @@ mod report;
 pub mod rules;
 mod shard;
 mod shards;
+mod splits;
 mod spread;
 
 pub use self::finding::{Finding, State};

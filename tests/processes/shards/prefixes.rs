@@ -3,7 +3,7 @@
 use crate::client::{command, connect};
 use crate::cluster::Cluster;
 use crate::import::backups::tell;
-use crate::quorate::{done, json, refused};
+use crate::quorate::{done, json, refused, run};
 
 #[test]
 fn databases_and_prefixes_get_their_own_shards_and_other_keys_stay_together() {
@@ -28,6 +28,11 @@ fn databases_and_prefixes_get_their_own_shards_and_other_keys_stay_together() {
         let table = done(&at(command));
         assert_eq!(table.matches(r#"prefix "cache:""#).count(), 2, "{table}");
     }
+    let doctor = || run(&at("doctor")).out;
+    assert!(!doctor().contains("CROSSSLOT"));
+    let rename = command(&["RENAME", "a", "cache:b"]).exec(&mut connect(addr).unwrap());
+    assert_eq!(rename.unwrap_err().code(), Some("CROSSSLOT"));
+    assert!(doctor().contains("1 request has failed with CROSSSLOT (RENAME)"), "{}", doctor());
     cluster.tell(0, &["RENAME", "a", "b"]);
     assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "b", "cache:a"]), ["1", "3"]);
 }

@@ -72,7 +72,7 @@ fn advice_for(name: &str, report: &Report) -> &'static str {
     let is_sharded = !report.shards.is_empty();
     if name.starts_with("shard-") {
         "a shard uses one core. Find the busiest keys with `quorate keys --hottest`. If the load \
-         comes from many keys, add shards; preview that with `quorate shard grow NUMBER --dry-run`"
+         comes from many keys, add shards: `quorate shard plan` proposes splits"
     } else if name.starts_with("front-") {
         "restart the node with more `front-threads`, or connect some clients to other nodes. A \
          connection uses one thread, so spread the load over several connections"
@@ -85,11 +85,10 @@ fn advice_for(name: &str, report: &Report) -> &'static str {
     } else if is_sharded {
         "restart the node with 2 or more `front-threads`, or connect some clients to other nodes"
     } else if has_threads("io-") {
-        "connect some clients to other nodes, or add shards; preview that with \
-         `quorate shard grow NUMBER --dry-run`"
+        "connect some clients to other nodes, or add shards: `quorate shard plan` proposes splits"
     } else {
         "connect some clients to other nodes, or restart the node with 1 or 2 `io-threads`. If \
-         that is not enough, add shards; preview that with `quorate shard grow NUMBER --dry-run`"
+         that is not enough, add shards: `quorate shard plan` proposes splits"
     }
 }
 
@@ -112,7 +111,7 @@ mod tests {
     #[test]
     fn a_saturated_thread_is_named_with_advice_for_its_kind() {
         for (thread, other, advice) in [
-            ("main", "io-1", "or add shards"),
+            ("main", "io-1", "or add shards: `quorate shard plan`"),
             ("main", "shard-1", "2 or more `front-threads`"),
             ("main", "front-1", "long-lived connections"),
             ("io-2", "io-1", "more `io-threads`"),
@@ -122,6 +121,8 @@ mod tests {
             let text = diagnose(thread, [80, 5, 30], other);
             assert!(text.starts_with(&format!("thread {thread} is 85 % busy")), "{text}");
             assert!(text.contains(advice), "{text}");
+            // Spreading a database by hash slots breaks most applications.
+            assert!(!text.contains("shard grow"), "{text}");
         }
     }
 

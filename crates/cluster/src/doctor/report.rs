@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::alarm::AlarmKind;
 use quorate_api::backup::BackupStatus;
+use quorate_api::scope::CrossSlot;
 use quorate_api::status::MemberStatus;
 use quorate_api::{MemberPolicy, Status};
 use quorate_env::CpuLoad;
@@ -110,7 +111,7 @@ pub struct Report {
     pub unprotected_workers: u64,
     /// The effective values of the settings that determine the topology that clients see.
     /// Settings that the node's version does not report are missing.
-    pub presentation: BTreeMap<&'static str, bool>,
+    pub presentation: BTreeMap<&'static str, String>,
     /// Why its disk takes no writes; empty if it does.
     pub read_only: String,
     /// What it waits for while it is in no cluster.
@@ -177,11 +178,14 @@ pub struct Report {
     pub cpu: CpuLoad,
     /// The recent load by user. Nodes before version 0.6.0 report none.
     pub load: Option<NodeLoad>,
+    /// The requests that have failed with CROSSSLOT. Nodes before version 0.6.0 report none.
+    pub cross_slot_errors: Option<CrossSlot>,
 }
 
 impl Report {
     /// The command whose reply [`Report::parse`] reads. A node ignores sections that it lacks.
-    pub const COMMAND: &[&str] = &["INFO", "raft", "server", "clients", "memory", "shards", "load"];
+    pub const COMMAND: &[&str] =
+        &["INFO", "raft", "server", "clients", "memory", "shards", "load", "sentinel"];
 
     /// Returns the leader's view of the members, from the `status` that the leader has sent to this
     /// node. That status contains no version and no backup settings. Those are copied from this
@@ -277,6 +281,7 @@ impl Report {
         report.unprotected_workers = super::eviction::unprotected_workers(text);
         report.cpu = super::cpu::of_info(text);
         report.load = NodeLoad::parse(text);
+        report.cross_slot_errors = super::splits::parse(text);
         report.shards = Shard::parse_all(text, &report.id)?;
         (!report.role.is_empty()).then_some(report)
     }

@@ -74,6 +74,7 @@ pub fn of_member(report: &Report) -> Vec<Finding> {
     findings.extend(limits_of(report));
     findings.extend(super::cpu::bottleneck(report));
     findings.extend(super::eviction::queues_at_risk(report));
+    findings.extend(super::splits::failed_requests(report));
     findings.extend(certificates_of(report));
     findings
 }
@@ -92,8 +93,9 @@ pub fn leader(from: &Report) -> Finding {
             "leader",
             State::Wrong,
             format!("{} is in no cluster yet, and is waiting: {}", from.id, from.waits_for),
-            "fix the reported cause. If the node is not configured to bootstrap or join a \
-             cluster, add it through an existing member: `quorate member add HOST:PORT --addr \
+            "fix the reported cause. If no cluster exists yet, restart its nodes with \
+             `quorate serve --bootstrap-expect NUMBER`. If the node is not configured to join an \
+             existing cluster, add it through a member: `quorate member add HOST:PORT --addr \
              MEMBER`",
         ),
         None => Finding::new("leader", State::Wrong, "no leader is known", BRING_BACK),

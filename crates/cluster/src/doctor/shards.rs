@@ -199,9 +199,16 @@ fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
         let (shards, limit) = (from.name_shards(&large), size::rounded(limit));
         let found =
             format!("in {shards}, the data uses over a third of the memory limit of {limit}");
-        let advice = "a split requires memory for a second copy of the shard. If the data will \
-                      grow, split the shard early; preview the split with \
-                      `quorate shard grow NUMBER --dry-run`";
+        let has_namespaces = best.iter().any(|it| it.namespace_label.is_some());
+        let command = if has_namespaces {
+            "quorate shard plan --all"
+        } else {
+            "quorate shard grow NUMBER --dry-run"
+        };
+        let advice = format!(
+            "a split requires memory for a second copy of the shard. If the data will grow, split \
+             the shard early; preview the split with `{command}`"
+        );
         Finding::new("shard sizes", State::Advice, found, advice)
     })
 }
