@@ -188,8 +188,12 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
 
 /// A name as part of a path.
 pub fn segment(text: &str) -> String {
+    percent_encoded(text.as_bytes())
+}
+
+fn percent_encoded(bytes: &[u8]) -> String {
     let mut out = String::new();
-    for byte in text.bytes() {
+    for &byte in bytes {
         if byte.is_ascii_alphanumeric() || b"-._~:[]".contains(&byte) {
             out.push(char::from(byte));
         } else {

@@ -6,6 +6,7 @@
 
 pub mod binary;
 pub mod changes;
+pub mod keys;
 pub mod members;
 pub mod memory;
 pub mod node;

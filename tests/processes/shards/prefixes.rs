@@ -85,3 +85,39 @@ fn sort_fails_only_if_it_reads_a_key_of_another_namespace() {
         assert!(error.contains(r#"key "note:1" of the default namespace"#), "{error}");
     }
 }
+
+#[test]
+fn commands_preview_the_selected_keys_and_reject_a_pattern_that_nothing_uses() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    let at = |words: &'static str| Vec::from_iter(words.split(' ').chain(["--addr", addr]));
+    let fill = "for n = 1, 1500 do redis.call('SET', 'bull:' .. n, n) end";
+    cluster.tell(0, &["EVAL", fill, "0"]);
+    cluster.tell(0, &["SET", "star*1", "v"]);
+    let previewed = [
+        ("shard split --prefix bull: --watch 1ms --dry-run", "1500 keys, about "),
+        ("shard split --prefix bul: --watch 1ms --dry-run", "Warning: no key"),
+        ("cache add --prefix star*", "1 key, about "),
+        ("user add jobs --preset application --prefix bull:", "1500 keys, about "),
+    ];
+    for (line, expected) in previewed {
+        let ended = run(&at(line));
+        let is_shown = ended.out.contains(expected) || ended.err.contains(expected);
+        assert!(ended.code == Some(0) && is_shown, "{line}: {ended:?}");
+    }
+    for line in [
+        "shard split --prefix bull:* --yes",
+        "shard grow 2 --prefix bull:* --yes",
+        "cache add --prefix bull:*",
+        "quota set 1gb --prefix bull:*",
+        "user add other --preset application --prefix bull:*",
+    ] {
+        let ended = run(&at(line));
+        assert!(ended.code == Some(2) && ended.err.contains("not a pattern"), "{line}: {ended:?}");
+    }
+    // An entry that exists can be repeated and removed, even if it selects no key.
+    cluster.tell(0, &["DEL", "star*1"]);
+    done(&at("cache add --prefix star*"));
+    done(&at("cache remove --prefix star* --yes"));
+    assert!(done(&at("shard list")).contains("no shards"));
+}

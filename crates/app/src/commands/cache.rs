@@ -11,7 +11,7 @@ use quorate_cluster::documents::memory::CacheList;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 
-use crate::commands::prefixes::selected;
+use crate::commands::prefixes::{preview, selected};
 use crate::commands::shard::changes::shard_map;
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
@@ -37,7 +37,11 @@ pub(crate) fn run(
     Executor::new()?.run(async {
         let operation = match table.name {
             "cache list" => operations::caches(),
-            "cache add" => operations::add_caches(&selected(&layers)?),
+            "cache add" => {
+                let added = selected(&layers)?;
+                preview::say(&preview::review(&cluster, &added).await?);
+                operations::add_caches(&added)
+            }
             _ => return remove(&cluster, &layers, output, out).await,
         };
         show(&ask(&cluster, &operation).await?, output, out)

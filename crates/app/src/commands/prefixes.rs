@@ -1,4 +1,6 @@
-//! Reads key prefixes from the flags `--prefix` and `--database`.
+//! Reads key prefixes from the flags `--prefix` and `--database`, for all commands that have them.
+
+pub(crate) mod preview;
 
 use quorate_api::limits::{DATABASES, PREFIXES_MAX};
 use quorate_api::prefix::Prefix;
@@ -6,6 +8,22 @@ use quorate_api::prefix::Prefix;
 use crate::failure::Failure;
 use crate::flags::table::REST_SEPARATOR;
 use crate::settings::layers::Layers;
+
+/// Checks the value of `--prefix`. An unset shell variable must not select an entire database.
+pub(crate) fn check_not_empty(prefix: &[u8]) -> Result<(), String> {
+    if prefix.is_empty() {
+        return Err("a prefix must not be empty; to select all keys, omit --prefix".to_owned());
+    }
+    Ok(())
+}
+
+/// Rejects a prefix that was probably meant as a glob pattern, such as `cache:*`.
+pub(crate) fn check_not_pattern(prefix: &[u8]) -> Result<(), String> {
+    if prefix.ends_with(b"*") {
+        return Err("a prefix is not a pattern; remove the * at the end".to_owned());
+    }
+    Ok(())
+}
 
 /// The values of the repeatable flags `--prefix` and `--database`.
 #[derive(Debug)]
@@ -33,9 +51,9 @@ impl<'a> PrefixArgs<'a> {
     }
 
     fn parse(&self) -> Result<Vec<Prefix>, String> {
-        // An unset shell variable must not select an entire database.
-        if self.prefixes.contains(&"") {
-            return Err("--prefix is empty: to select all keys, use only --database".to_owned());
+        for prefix in &self.prefixes {
+            check_not_empty(prefix.as_bytes())
+                .map_err(|why| format!("--prefix is invalid: {why}"))?;
         }
         if !self.prefixes.is_empty() && self.databases.len() > 1 {
             return Err("--prefix applies to one database: give --database only once".to_owned());

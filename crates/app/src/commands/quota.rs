@@ -11,7 +11,7 @@ use quorate_cluster::documents::memory::{Quota, QuotaList};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 
-use crate::commands::prefixes::selected;
+use crate::commands::prefixes::{preview, selected};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::{self, Output, table};
@@ -32,16 +32,18 @@ pub(crate) fn run(
 ) -> Result<(), Failure> {
     let layers = tool::layers(command, flags, Protocol::Http)?;
     let (output, cluster) = (output::chosen(&layers)?, tool::http(&layers)?);
-    let change = match command.name {
-        "quota set" => {
-            let parse = |text: &str| quota::check(size::parse(text)?);
-            let bytes = layers.require("size", parse, "specify a size such as 2gb")?;
-            Some(operations::set_quota(&selected(&layers)?, bytes))
-        }
-        "quota remove" => Some(operations::remove_quota(&selected(&layers)?)),
-        _ => None,
-    };
     let response = Executor::new()?.run(async {
+        let change = match command.name {
+            "quota set" => {
+                let parse = |text: &str| quota::check(size::parse(text)?);
+                let bytes = layers.require("size", parse, "specify a size such as 2gb")?;
+                let prefixes = selected(&layers)?;
+                preview::say(&preview::review(&cluster, &prefixes).await?);
+                Some(operations::set_quota(&prefixes, bytes))
+            }
+            "quota remove" => Some(operations::remove_quota(&selected(&layers)?)),
+            _ => None,
+        };
         if let Some(change) = &change {
             cluster.call_any(change, TIMEOUT).await.map_err(failure)?;
         }

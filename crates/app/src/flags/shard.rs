@@ -28,8 +28,8 @@ const NO_WAIT: Flag =
 const FORCE: Flag = Flag::switch(
     "force",
     "Override the safety checks. Split even if clients have sent requests that will then fail with \
-     CROSSSLOT. Except with --slots and --key, also split if keys must be evicted without a list \
-     of caches, or if the split aborts a running import.",
+     CROSSSLOT, or if a prefix ends with *. Except with --slots and --key, also split if keys must \
+     be evicted without a list of caches, or if the split aborts a running import.",
 )
 .on_command_line_only();
 

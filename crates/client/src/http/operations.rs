@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::{Caution, MemberPolicy};
+use quorate_cluster::documents::binary::Binary;
 use quorate_cluster::documents::changes::{Balance, Changes};
+use quorate_cluster::documents::keys::{KeyPage, ListedKey, MemoryUsages};
 use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::memory::{CacheList, QuotaList};
 use quorate_cluster::documents::node::Node;
@@ -17,7 +19,7 @@ use quorate_cluster::documents::shards::ShardList;
 use quorate_cluster::plan::{Change, Selection};
 use serde_json::{Value, json};
 
-use super::{Done, Operation, segment};
+use super::{Done, Operation, percent_encoded, segment};
 
 /// Adds a field to the JSON object `body`. Optional fields are omitted instead of being null,
 /// because earlier releases reject unknown fields.
@@ -202,4 +204,17 @@ pub fn set_quota(prefixes: &[Prefix], bytes: u64) -> Operation<Done> {
 pub fn remove_quota(prefixes: &[Prefix]) -> Operation<Done> {
     let body = json!({ "prefixes": Prefixes::from(prefixes) });
     Operation::new("POST /v1/cluster/quotas/remove", body)
+}
+
+/// Lists at most `limit` keys that have `prefix`, and that sort after the key `after`.
+pub fn keys(prefix: &Prefix, after: Option<&Binary>, limit: usize) -> Operation<KeyPage> {
+    let (db, start) = (prefix.db(), percent_encoded(prefix.bytes()));
+    let after = after.map(|key| format!("&after={}", percent_encoded(&key.0))).unwrap_or_default();
+    Operation::new(format!("GET /v1/keys?db={db}&prefix={start}&limit={limit}{after}"), Value::Null)
+}
+
+/// Estimates the memory that each of `keys` uses in the database `db`.
+pub fn memory_usages(db: u8, keys: &[ListedKey]) -> Operation<MemoryUsages> {
+    let commands = Vec::from_iter(keys.iter().map(|it| json!(["MEMORY", "USAGE", it.key])));
+    Operation::new("POST /v1/commands", json!({ "db": db, "commands": commands }))
 }

@@ -36,6 +36,11 @@ impl Watch<'_> {
         Nodes::new(std::iter::once(&self.server.addr).chain(others).cloned().collect())
     }
 
+    /// Returns a connection that fails over between the known members.
+    pub(super) fn cluster(&self) -> Cluster {
+        Cluster { env: self.env.clone(), nodes: self.nodes(), login: self.server.login.clone() }
+    }
+
     /// Reads a document from the first member that returns it. Returns `None` if no member does,
     /// for example during an election.
     pub(crate) async fn view<T: DeserializeOwned>(&self, operation: &Operation<T>) -> Option<T> {
@@ -59,8 +64,7 @@ impl Watch<'_> {
         &self,
         operation: &Operation<T>,
     ) -> Result<Response<T>, RequestError> {
-        let nodes = self.nodes();
-        let cluster = Cluster { env: self.env.clone(), nodes, login: self.server.login.clone() };
+        let cluster = self.cluster();
         let deadline = self.env.clock.now() + REPEATED;
         loop {
             match cluster.call_any(operation, ANSWERED).await {

@@ -13,6 +13,7 @@ use super::changes::{Watch, plain, shard_map};
 use super::consequences::{CHECKS_PASSED, EVICTS, NEVER_MERGED, NO_OLD_MEMBERS};
 use super::orders::Outcome;
 use super::traffic;
+use crate::commands::prefixes::preview;
 use crate::failure::Failure;
 use crate::settings::layers::Layers;
 
@@ -70,6 +71,12 @@ impl<'a> Request<'a> {
             1 => format!("The keys of {} move to a new shard.", self.subject()),
             _ => format!("The keys of {} are spread over {shards} shards.", self.subject()),
         }];
+        let (cluster, force) = (watch.cluster(), layers.is_on("force")?);
+        lines.extend(if force {
+            preview::describe(&cluster, prefixes).await
+        } else {
+            preview::review(&cluster, prefixes).await?
+        });
         let notes = [
             Some(NEVER_MERGED),
             namespace.is_none().then_some(SEPARATED),
@@ -82,7 +89,7 @@ impl<'a> Request<'a> {
         if namespace.is_none() || spreads {
             let check = operations::check_split(duration, Change { prefixes, spreads });
             let found = traffic::watch(watch.env, watch.server, &check, duration).await;
-            lines.extend(judge(found.map(|response| response.document), layers.is_on("force")?)?);
+            lines.extend(judge(found.map(|response| response.document), force)?);
         }
         Ok(Some(lines))
     }
