@@ -13,11 +13,13 @@ use quorate_client::redis::connection::text;
 use quorate_client::redis::{Cluster, unexpected};
 use quorate_client::shown;
 use quorate_env::mux::Protocol;
+use quorate_env::real::Executor;
 use quorate_resp::Value;
 use serde_json::json;
 
 use self::listing::User;
 use self::preset::Preset;
+use crate::commands::prefixes::{PrefixArgs, preview};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::{CommandTable, REST_SEPARATOR};
@@ -199,6 +201,11 @@ fn permissions(layers: &Layers, existing: Option<&User>) -> Result<Vec<String>, 
         rules.extend(preset.rules(&patterns).split(' ').map(str::to_owned));
     } else if selects_keys {
         return Err(Failure::usage("--prefix and --all-keys modify a preset: also pass --preset"));
+    }
+    // An ACL pattern can be longer than other prefixes. Such a pattern has no preview.
+    if let Ok(prefixes @ [_, ..]) = PrefixArgs::of(layers).prefixes().as_deref() {
+        let cluster = tool::http(layers)?;
+        preview::say(&Executor::new()?.run(preview::describe(&cluster, prefixes)));
     }
     if let Some(given) = layers.get("rule") {
         let words = given.text.split(REST_SEPARATOR).flat_map(str::split_ascii_whitespace);

@@ -81,11 +81,10 @@ impl Preset {
 
 /// Returns the pattern for the keys that start with `prefix`.
 pub(super) fn pattern(prefix: &str) -> Result<String, String> {
-    if prefix.is_empty() || prefix.contains(char::is_whitespace) {
-        return Err("a prefix must not be empty or contain whitespace".to_owned());
-    }
-    if prefix.ends_with('*') {
-        return Err("a prefix is not a pattern; remove the * at the end".to_owned());
+    crate::commands::prefixes::check_not_empty(prefix.as_bytes())?;
+    crate::commands::prefixes::check_not_pattern(prefix.as_bytes())?;
+    if prefix.contains(char::is_whitespace) {
+        return Err("an ACL rule can't contain whitespace, so use a shorter prefix".to_owned());
     }
     Ok(format!("{}*", String::from_utf8_lossy(&glob::escaped(prefix.as_bytes()))))
 }
