@@ -9,11 +9,12 @@ use std::io::Write;
 
 use quorate_api::acl;
 use quorate_client::progress::say;
-use quorate_client::redis::connection::text;
+use quorate_client::redis::connection::{Endpoint, text};
 use quorate_client::redis::{Cluster, unexpected};
-use quorate_client::shown;
+use quorate_client::{Nodes, http, shown};
+use quorate_env::Env;
 use quorate_env::mux::Protocol;
-use quorate_env::real::Executor;
+use quorate_env::real::{self, Executor};
 use quorate_resp::Value;
 use serde_json::json;
 
@@ -70,6 +71,7 @@ pub(crate) fn run(
             ("removed", None)
         }
     };
+    show_selected_keys(&layers, &nodes);
     let is_open = |it: &User| it.name == "default" && it.is_enabled && it.accepts_any_password;
     if table.name == "user add" && users.iter().any(is_open) {
         say("warning: clients can still connect as the user `default` without a password");
@@ -89,6 +91,23 @@ pub(crate) fn run(
         disconnect::on_all_members(&layers, name)?;
     }
     Ok(())
+}
+
+/// Shows the keys that `--prefix` selects. This never fails, because the user has already changed.
+fn show_selected_keys(layers: &Layers, nodes: &Cluster) {
+    // An ACL pattern can be longer than other prefixes. Such a pattern has no preview.
+    let prefixes = PrefixArgs::of(layers).prefixes().unwrap_or_default();
+    if prefixes.is_empty() {
+        return;
+    }
+    // Reuse the login, because the password file may be a pipe that can be read only once.
+    let Endpoint { addr, net, login, .. } = nodes.endpoint();
+    let env = Env { net, ..real::env() };
+    let cluster = http::Cluster { env, nodes: Nodes::new(vec![addr]), login };
+    match Executor::new() {
+        Ok(executor) => preview::say(&executor.run(preview::describe(&cluster, &prefixes))),
+        Err(error) => say(&format!("The selected keys could not be counted: {error}")),
+    }
 }
 
 /// Creates the user. Returns the password if it was generated.
@@ -201,11 +220,6 @@ fn permissions(layers: &Layers, existing: Option<&User>) -> Result<Vec<String>, 
         rules.extend(preset.rules(&patterns).split(' ').map(str::to_owned));
     } else if selects_keys {
         return Err(Failure::usage("--prefix and --all-keys modify a preset: also pass --preset"));
-    }
-    // An ACL pattern can be longer than other prefixes. Such a pattern has no preview.
-    if let Ok(prefixes @ [_, ..]) = PrefixArgs::of(layers).prefixes().as_deref() {
-        let cluster = tool::http(layers)?;
-        preview::say(&Executor::new()?.run(preview::describe(&cluster, prefixes)));
     }
     if let Some(given) = layers.get("rule") {
         let words = given.text.split(REST_SEPARATOR).flat_map(str::split_ascii_whitespace);
