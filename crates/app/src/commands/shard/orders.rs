@@ -268,8 +268,12 @@ async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Out
     let moves = &planned.document.moves;
     if waits && !dry_run {
         watch.until(|it| it.moves.is_empty()).await?;
-        let listed = watch.send(&operations::shards()).await?.document;
-        if let missing @ 1.. = unmade(moves, &listed.shards) {
+        let shards = match watch.send(&operations::shards()).await {
+            // Balancing does not require the permission to list the shards.
+            Err(error) if error.has_status(403) => Vec::new(),
+            listed => listed?.document.shards,
+        };
+        if let missing @ 1.. = unmade(moves, &shards) {
             return Err(Failure::Other(format!(
                 "the balance is incomplete: {missing} of the planned replica moves were \
                  cancelled, superseded by a later balance, or dropped because a node had \
