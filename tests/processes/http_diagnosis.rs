@@ -149,6 +149,7 @@ fn both_doctors_have_the_same_findings_about_a_node_whose_queue_can_be_evicted()
     let cluster = Cluster::with_flags(1, &["--engine", "memory", "--max-memory", "64mb"]);
     let addr = cluster.addr(0);
     cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    cluster.tell(0, &["SET", "job", "v"]);
     let mut worker = connect(addr).unwrap();
     worker.send_packed_command(&command(&["BLPOP", "jobs", "0"]).get_packed_command()).unwrap();
     // Each doctor checks the free space and the open file limit of its own host.

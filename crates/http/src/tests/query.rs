@@ -26,7 +26,9 @@ fn every_route_rejects_an_unknown_parameter_and_changes_nothing() {
             let real = path.replace("{member}", &own_name).replace("{id}", "1");
             let line =
                 format!("{} {}?surprise=1", method.to_uppercase(), real.replace(['{', '}'], ""));
-            let answer = world.send(&line, &[], body(path, method).as_bytes());
+            let is_setting = path.ends_with("/settings/{name}");
+            let body = if is_setting { r#"{"value":"1"}"# } else { body(path, method) };
+            let answer = world.send(&line, &[], body.as_bytes());
             let is_rejected = answer.status == 400 && answer.text().contains("surprise");
             if !is_rejected || !world.node.calls.is_empty() || !world.node.administered.is_empty() {
                 wrong.push(format!("{line}: {} {}", answer.status, answer.text()));
