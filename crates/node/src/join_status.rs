@@ -10,9 +10,9 @@ use crate::config::{Config, JoinMode};
 use crate::rejection::is_permanent_refusal;
 
 /// Replaces the rejection of a peer that is itself waiting to join.
-const NO_CLUSTER_YET: &str = "that node is in no cluster either. To create a new cluster, start all \
-    of its nodes with the setting bootstrap-expect, as in `quorate serve --bootstrap-expect 3`, or \
-    start exactly one node with the setting bootstrap";
+const NO_CLUSTER_YET: &str = "that node is in no cluster either. To create a new cluster, start \
+    all of its nodes with the setting bootstrap-expect, as in \
+    `quorate serve --bootstrap-expect 3`, or start exactly one node with the setting bootstrap";
 
 /// The results of this node's latest attempts to join a cluster.
 #[derive(Debug, Default)]

@@ -55,19 +55,22 @@ impl RequestError {
         matches!(self, Self::Rejected { status: own, .. } if *own == status)
     }
 
-    fn at(mut self, addr: &str) -> Self {
-        let (Self::Unanswered(text) | Self::Rejected { reason: text, .. } | Self::Unreadable(text)) =
-            &mut self;
-        text.insert_str(0, &format!("{addr}: "));
-        self
+    fn at(self, addr: &str) -> Self {
+        let text = format!("{addr}: {self}");
+        match self {
+            Self::Unanswered(_) => Self::Unanswered(text),
+            Self::Rejected { status, .. } => Self::Rejected { status, reason: text },
+            Self::Unreadable(_) => Self::Unreadable(text),
+        }
     }
 }
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Unanswered(text) | Self::Rejected { reason: text, .. } | Self::Unreadable(text)) =
-            self;
-        f.write_str(text)
+        match self {
+            Self::Unanswered(text) | Self::Unreadable(text) => f.write_str(text),
+            Self::Rejected { reason, .. } => f.write_str(reason),
+        }
     }
 }
 

@@ -41,7 +41,8 @@ impl TryFrom<PolicyView> for MemberPolicy {
         let PolicyView { voters, replace_after, forget_after, lead_in, vote_in, unknown } = view;
         if let Some(name) = unknown.keys().next() {
             return Err(format!(
-                "unknown field {name:?}; use voters, replace_after, forget_after, lead_in or vote_in"
+                "unknown field {name:?}; use voters, replace_after, forget_after, lead_in or \
+                 vote_in"
             ));
         }
         let mut policy = Self { voters, lead_in, vote_in, ..Self::default() };

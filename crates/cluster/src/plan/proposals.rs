@@ -131,7 +131,7 @@ fn join_searched(summary: &mut Summary) {
 }
 
 /// Joins prefixes such as `rq:job:` and `rq:worker:` with their parent, because they belong to one
-/// application. That also holds for BullMQ's queues, which only the rare requests of a flow combine.
+/// application. That also holds for BullMQ's queues, which only a flow's rare requests combine.
 fn join_families(summary: &mut Summary, labels: &Labels) {
     let mut families = BTreeMap::<Label, BTreeSet<Label>>::new();
     for row in &summary.rows {

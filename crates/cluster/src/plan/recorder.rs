@@ -195,8 +195,8 @@ impl Recorder {
     }
 
     /// Joins the rows that one connection writes, because they belong to one application. Its
-    /// frequent requests may use one prefix each, while a rare request combines the prefixes: Sidekiq
-    /// enqueues with two commands, but clears a queue in a transaction.
+    /// frequent requests may use one prefix each, while a rare request combines the prefixes. For
+    /// example, Sidekiq enqueues with two commands, but clears a queue in a transaction.
     ///
     /// A listed cache is exempt, because the operator has declared its keys disposable.
     fn join_written_keys(&mut self, origin: Origin<'_>, request: Observed<'_>, all: &[Access<'_>]) {

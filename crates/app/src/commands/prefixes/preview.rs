@@ -1,5 +1,5 @@
 //! Shows the number and the size of the keys that prefixes select, before a command uses the
-//! prefixes. A mistyped prefix would otherwise go unnoticed, because it is valid but selects nothing.
+//! prefixes. A mistyped prefix is valid but selects nothing, so it would otherwise go unnoticed.
 //!
 //! The node lists keys in byte order, so the cost depends only on the limits below, and not on the
 //! size of the database.
