@@ -166,8 +166,7 @@ pub(crate) async fn join(node: Node) {
 
 fn record_join_failure(driver: &mut Driver, (addr, error): (&str, &DialError), is_expected: bool) {
     let Driver { local, replica, .. } = driver;
-    let is_in_no_cluster =
-        matches!(error, DialError::Refused(reason) if reason == crate::outcome::IN_NO_CLUSTER);
+    let is_in_no_cluster = matches!(error, DialError::Refused(reason) if PeerRejection::of(reason) == Some(PeerRejection::InNoCluster));
     if !is_in_no_cluster || local.is_shard() {
         return local.join_status.record_failure(replica, (addr, error), is_expected);
     }

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use quorate_api::error::cause::Cause;
+use quorate_api::retry::{Operation, RetryPolicy};
 use quorate_api::{AdminReply, AdminRequest, Error};
 
 use super::Node;
 use crate::outcome::{Outcome, transfer_timeout};
-use crate::shards::BUSY;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,16 +38,11 @@ impl Node {
             (local.env.clock.clone(), transfer_timeout(local.config.pace), local.is_shard())
         });
         let deadline = clock.now() + timeout;
-        loop {
-            let outcome = attempt().await;
-            if !is_busy(&outcome) || is_shard || clock.now() >= deadline {
-                return outcome;
-            }
-            clock.sleep(RETRY_INTERVAL).await;
-        }
+        let schedule = |error: &Error, _| {
+            let is_busy = Cause::ChangeInProgress.is_cause_of(error);
+            (is_busy && !is_shard && clock.now() < deadline).then_some(RETRY_INTERVAL)
+        };
+        let policy = RetryPolicy::for_client(Operation::Write);
+        policy.run(schedule, |pause| clock.sleep(pause), async || attempt().await).await
     }
-}
-
-fn is_busy(outcome: &Outcome) -> bool {
-    matches!(outcome, Err(Error::NotApplied { reason, .. }) if reason == BUSY)
 }
