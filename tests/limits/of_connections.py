@@ -7,8 +7,8 @@ from contextlib import suppress
 from http.client import IncompleteRead
 
 from . import stated
-from .limit import GRPC, HTTP, KIB, MIB, RESP, Missing, Refusal
-from .trial import Trial, concurrently, names, pieces
+from .limit import GRPC, HTTP, KIB, MIB, RESP, Missing
+from .trial import Trial, concurrently, names, pieces, until
 from .wire import Command, Resp, checked, fields, framed, message
 
 OVERLOADED = "OVERLOADED|503.*overloaded|^14 "
@@ -53,18 +53,15 @@ def large_replies_that_nobody_reads(t: Trial, size: int) -> None:
     t.prepare([["SET", "k", b"v" * length]])
     count = size // length
     assert concurrently(lambda _: begin_read(t)(), range(count)) == [length] * count
-    # The kernel takes up to 4 MiB of each reply.
-    assert kept_replies(t, 2 * count, length) <= count + 1
+    assert kept_replies(t, 2 * count, length) <= count
 
 
 def kept_replies(t: Trial, count: int, length: int) -> int:
-    """Leaves `count` replies unread, and then returns how many the node has neither refused nor evicted."""
-    reads, kept = [], 0
-    for _ in range(count):
-        with suppress(Refusal):
-            reads.append(begin_read(t))
+    """Leaves `count` replies unread until the pool is within its limit, and returns how many the node has not evicted."""
+    reads, kept = [begin_read(t) for _ in range(count)], 0
+    until("the pool is within its limit", lambda: t.info("buffer_pool_used_bytes") <= t.info("buffer_pool_limit_bytes"))
     for read in reads:
-        with suppress(Refusal, OSError, IncompleteRead):
+        with suppress(OSError, IncompleteRead):
             kept += read() == length
     return kept
 
@@ -75,7 +72,7 @@ def the_pool_of_a_large_node(t: Trial, size: int) -> None:
     t.prepare([["SET", "k", b"v" * length]])
     count = size // length
     assert kept_replies(t, count, length) == count
-    assert kept_replies(t, 2 * count, length) <= (size + stated.SMALLEST_POOL.size) // length
+    assert kept_replies(t, 2 * count, length) <= count
 
 
 @stated.UNREAD.case(None, [GRPC], slack=64 * KIB, step=64 * MIB, far=3)
@@ -98,7 +95,7 @@ def small_replies_pass_while_large_ones_fill_the_pool(t: Trial, size: int) -> No
 
 
 def paused_client(t: Trial) -> Resp:
-    """Returns a connection whose two unread replies exceed its share of the smallest pool."""
+    """Returns a connection that is paused for its unread replies."""
     t.prepare([["SET", "k", b"v" * stated.VALUE.size]])
     link = t.resp(is_slow=True)
     link.socket.sendall(link.pack(["GET", "k"]) * 2)

@@ -123,10 +123,10 @@ PIPELINE_BYTES = limit("pipeline-bytes", "8 MiB", ONLY_RESP, "PIPELINE_BYTES_MAX
 SMALLEST_POOL = limit("smallest-pool", "80 MiB", [RESP, HTTP, GRPC], "BUFFER_POOL_BYTES_MIN", row("buffer pool"),
                       http("request bodies and unread watch events, all connections"))
 LARGEST_POOL = limit("largest-pool", "512 MiB", ONLY_HTTP, "BUFFER_POOL_BYTES_MAX", row("buffer pool"))
-UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies per node", "80 MiB"),
+UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("ceiling of the buffer pool", "40 MiB"),
                http("unread responses, all connections"))
 UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("buffer pool"))
-PAUSED_INPUT = limit("paused-input", "64 MiB", ONLY_RESP, "", row("further input from a paused Redis client that reads nothing"))
+PAUSED_INPUT = limit("paused-input", "64 MiB", ONLY_RESP, "", row("commands or replies of a Redis client that reads nothing while it writes"))
 UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
 FORWARDED = limit("forwarded", "256 MiB", ONLY_RESP, "PENDING_BYTES_MAX")
 CONNECTIONS = limit("connections", "10,000", ONLY_RESP, "CONNECTIONS_MAX", row("Redis connections per node"))

@@ -1,5 +1,5 @@
-//! Sends random pipelines that exceed the smallest buffer pool. Every pipeline must complete with
-//! the correct replies, and the pool must then be empty.
+//! Sends pipelines and reads that exceed the smallest buffer pool. Every client must receive the
+//! correct replies, and the node's memory must stay bounded.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,6 +7,7 @@ use std::thread;
 
 use crate::client::command;
 use crate::cluster::{Cluster, SHARDS};
+use crate::http;
 use crate::patience::{LONG, until};
 use crate::seed::Random;
 
@@ -73,10 +74,9 @@ fn run_rounds(flags: &[&str]) {
     let cluster = Cluster::with_flags(1, &[flags, &["--max-memory", "480mb"]].concat());
     let (mut random, addr) = (Random::new(cluster.seed()), cluster.addr(0));
     for _ in 0..ROUNDS {
-        // The node may evict clients that read nothing, so such clients must fit into the pool.
         let writes_first = random.below(2) == 0;
         let (clients, bytes) = match writes_first {
-            true => (1 + random.below(2), 50_000_000),
+            true => (3 + random.below(6), 300_000_000),
             false => (1 + random.below(30), 300_000_000),
         };
         let draw = |client| Pipeline::draw(&mut random, &format!("k{client}"), bytes / clients);
@@ -101,4 +101,33 @@ fn random_large_pipelines_complete_without_errors() {
 #[test]
 fn random_large_pipelines_complete_without_errors_through_a_router() {
     run_rounds(SHARDS);
+}
+
+/// Returns the node's peak resident memory in mebibytes.
+fn peak_memory(cluster: &mut Cluster) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.process(0).id()));
+    let status = status.unwrap();
+    let kibibytes = status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap();
+    kibibytes.parse::<usize>().unwrap() >> 10
+}
+
+#[test]
+fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_chart() {
+    const VALUE_BYTES: usize = 25_000_000;
+    for engine in ["memory", "disk"] {
+        let mut cluster = Cluster::with_flags(1, &["--max-memory", "768mb", "--engine", engine]);
+        let (addr, value) = (cluster.addr(0).to_owned(), "v".repeat(VALUE_BYTES));
+        cluster.tell(0, &["SET", "k", &value]);
+        let mut get = Pipeline::default();
+        get.push(&["GET", "k"], &format!("${VALUE_BYTES}\r\n{value}\r\n"));
+        let before = peak_memory(&mut cluster);
+        let over_http = || {
+            let answer = http::get(&addr, "/v1/kv/k").unwrap();
+            assert_eq!((answer.status, answer.body.len()), (200, VALUE_BYTES));
+        };
+        thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(over_http))));
+        thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(|| get.run(&addr, true)))));
+        let grown = peak_memory(&mut cluster) - before;
+        assert!(grown < 256, "the {engine} engine has grown by {grown} MiB");
+    }
 }

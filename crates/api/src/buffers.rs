@@ -2,17 +2,20 @@
 //! (`docs/design/overload.md`).
 //!
 //! Each connection has an [`Account`] in the node's [`Pool`], and records its buffers as
-//! [`Charge`]s. The largest consumer pays first:
+//! [`Charge`]s. An account of at most [`UNREAD_BYTES_FREE`] is not counted. For a larger account:
 //!
-//! 1. An account of at most [`UNREAD_BYTES_FREE`] is never counted, paused or refused.
-//! 2. Any account may grow until three quarters of the pool are used. The last quarter is reserved
-//!    for accounts within their *equal share*: the pool is divided equally among users, and each
-//!    user's part among that user's accounts. Other accounts wait in order of arrival.
-//! 3. One charge at a time may *overdraw* the pool. A request of any documented size can therefore
-//!    finish, even if partly received requests fill the pool.
-//! 4. If stalled clients hold memory that others need, [`Pool::supervise`] evicts the largest.
-//! 5. A reply's size is known only once the reply exists, so replies can exceed the pool. As a last
-//!    resort, [`Pool::check_reply`] rejects a read whose account is above its share.
+//! 1. **The pool covers an account only if at least the account's size stays free.** The covered
+//!    memory therefore never exceeds the pool, and what a large account leaves free is enough for
+//!    a smaller account. Memory that is not covered is *debt*. Debt does not reduce the free
+//!    memory, and a connection with debt [pauses](Account::must_pause).
+//! 2. **A request waits until it is covered, and the oldest waiting request gets the *overdraft*:**
+//!    the right to finish on debt. Its holder needs no further permission, so every request
+//!    finishes, in order of arrival at the latest.
+//! 3. **A read waits while the pool is over its limit, unless its reply is covered.** A reply never
+//!    needs the overdraft. A read that cannot be repeated fails instead, but only above the
+//!    [ceiling](Pool::ceiling).
+//! 4. **If stalled clients hold memory that others wait for,** [`Pool::supervise`] evicts the
+//!    largest of them.
 
 mod account;
 mod grant_order;
@@ -21,7 +24,7 @@ mod state;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -29,11 +32,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-pub use self::account::{Account, Charge};
+use self::account::Balance;
+pub use self::account::{Account, Charge, Consumer};
 use self::state::State;
 use crate::Error;
+#[cfg(doc)]
+use crate::limits::UNREAD_BYTES_FREE;
 use crate::limits::{
-    BUFFER_POOL_BYTES_MAX, BUFFER_POOL_BYTES_MIN, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX,
+    BUFFER_POOL_BYTES_MAX, BUFFER_POOL_BYTES_MIN, COMMAND_BYTES_MAX, UNREAD_BYTES_MAX,
 };
 
 /// How often a pool under pressure looks for stalled clients.
@@ -55,6 +61,11 @@ struct Shared {
     /// Copies of the state's totals, which connections read without the lock.
     used: AtomicUsize,
     limit: AtomicUsize,
+    is_over_limit: AtomicBool,
+    /// The part of the memory limit for data that the data does not use.
+    spare: AtomicUsize,
+    /// The account of each [`Consumer`].
+    consumers: [Arc<Balance>; Consumer::COUNT],
     /// Wakes the supervisor, which has no timer while memory is plentiful.
     pressure: Notify,
 }
@@ -72,6 +83,9 @@ impl Pool {
             state: Mutex::new(State::new(limit)),
             used: AtomicUsize::new(0),
             limit: AtomicUsize::new(limit),
+            is_over_limit: AtomicBool::new(false),
+            spare: AtomicUsize::new(0),
+            consumers: std::array::from_fn(|_| Arc::new(Balance::internal())),
             pressure: Notify::new(),
         }))
     }
@@ -80,6 +94,12 @@ impl Pool {
     pub fn set_max_memory(&self, max_memory_bytes: u64) {
         let part = usize::try_from(max_memory_bytes / MEMORY_DIVISOR).unwrap_or(usize::MAX);
         self.update(|state| state.limit = part.clamp(BUFFER_POOL_BYTES_MIN, BUFFER_POOL_BYTES_MAX));
+    }
+
+    /// Records how much of its memory limit the data does not use, which enlarges the
+    /// [margin](Pool::margin).
+    pub fn set_spare_memory(&self, bytes: u64) {
+        self.0.spare.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
     }
 
     /// Returns the size of the pool in bytes.
@@ -94,10 +114,10 @@ impl Pool {
         self.0.used.load(Relaxed)
     }
 
-    /// Returns whether accounts above their equal share have to wait.
+    /// Returns whether the accounts exceed the pool, not counting the overdraft.
     #[inline]
-    pub fn is_tight(&self) -> bool {
-        self.used() > unreserved(self.limit())
+    pub fn is_over_limit(&self) -> bool {
+        self.0.is_over_limit.load(Relaxed)
     }
 
     /// Returns the counted bytes of each user that has any.
@@ -110,38 +130,24 @@ impl Pool {
         self.update(|state| state.evictions)
     }
 
-    /// Returns whether work that produces a large reply of unknown size should be postponed. The
-    /// caller must ask again later.
+    /// Returns whether a read with a large reply of unknown size must wait. The caller must ask
+    /// again later.
     pub fn is_exhausted(&self) -> bool {
-        self.used() > self.limit() && self.update(State::is_exhausted)
+        self.is_over_limit() && self.update(State::postpone_read)
     }
 
-    /// Decides whether a read's reply of `bytes` may be kept for a client that has not read `held`
-    /// bytes yet. Never call this for a write, because the write has already taken effect.
-    ///
-    /// # Errors
-    /// Returns `Overloaded` if the pool is far overdrawn and the client exceeds its equal share.
-    #[inline]
-    pub fn check_reply(&self, held: usize, bytes: usize) -> Result<(), Error> {
-        if held + bytes <= UNREAD_BYTES_FREE {
-            return Ok(());
-        }
-        self.check_large_reply(held, bytes)
+    /// Returns how far the overdraft may exceed the pool. Replies may exceed the pool by as much
+    /// again, so the two together use at most two thirds of the [spare](Pool::set_spare_memory)
+    /// memory.
+    pub fn margin(&self) -> usize {
+        let limit = self.limit();
+        let borrowed = (self.0.spare.load(Relaxed) / 3).min(UNREAD_BYTES_MAX.saturating_sub(limit));
+        borrowed.max(limit / 4).max(COMMAND_BYTES_MAX)
     }
 
-    fn check_large_reply(&self, held: usize, bytes: usize) -> Result<(), Error> {
-        let used = self.used();
-        // A reply that is too large on its own passes, so that its protocol reports the size.
-        let fits = used == 0 || used + bytes <= self.ceiling();
-        if fits || self.update(|state| state.tolerates_reply(held + bytes)) {
-            return Ok(());
-        }
-        Err(Self::overloaded())
-    }
-
-    /// Returns the usage above which [`Pool::check_reply`] rejects reads.
+    /// Returns the usage, without the overdraft, above which [`Account::check_reply`] fails.
     pub fn ceiling(&self) -> usize {
-        (self.limit() + BUFFER_POOL_BYTES_MIN).max(UNREAD_BYTES_MAX)
+        self.limit() + self.margin()
     }
 
     /// Records that a client has given up waiting for its replies. For the next second, the newest
@@ -199,6 +205,7 @@ impl Pool {
         state.grant();
         self.0.used.store(state.used, Relaxed);
         self.0.limit.store(state.limit, Relaxed);
+        self.0.is_over_limit.store(state.load() > state.limit, Relaxed);
         let wakers = std::mem::take(&mut state.wakers);
         let starts_reviews = state.is_under_pressure() && !state.is_supervised;
         state.is_supervised |= starts_reviews;
@@ -220,10 +227,4 @@ pub fn reservation(announced: usize, received: usize) -> usize {
         return announced;
     }
     (received + 1).next_power_of_two().clamp(FIRST_RESERVATION_BYTES, announced)
-}
-
-/// Returns the part of a pool of `limit` bytes that any account may use.
-#[inline]
-fn unreserved(limit: usize) -> usize {
-    limit - limit / 4
 }

@@ -49,8 +49,8 @@ pub const BUFFER_POOL_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 /// The maximum size of a reply.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The total size of all buffers up to which no read fails with `Overloaded`, however small the
-/// node's buffer pool is.
+/// The total size up to which the buffers of a node with a smaller pool may borrow the memory that
+/// its data does not use.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
 /// The total size of all buffers above which connections are paused for reading slowly. The
 /// threshold is proportionally lower in a buffer pool that is smaller than the maximum.

@@ -10,11 +10,9 @@ use bytes::{Buf, Bytes};
 use quorate_api::acl::Proof;
 use quorate_api::audit::{Actor, Sender};
 use quorate_api::buffers::{Account, Charge};
-use quorate_api::limits::{
-    OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX, UNREAD_STALL_MS_MAX,
-};
+use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_env::Stream;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::server::Server;
 
@@ -74,6 +72,8 @@ pub(crate) struct Peer {
     pub(crate) long_calls: Cell<usize>,
     /// The sender of the latest command.
     sender: RefCell<Option<Rc<Sender>>>,
+    /// Held by the oldest new call that waits for the client to read.
+    next_call: Mutex<()>,
     small: Responses,
     large: Responses,
     /// They are counted apart, so that slow watchers can't get anybody's calls refused.
@@ -84,7 +84,7 @@ pub(crate) struct Peer {
 #[derive(Default)]
 struct Responses {
     backlog: Arc<Backlog>,
-    /// Held by the one that is next when there is space.
+    /// Held by the response that is next once the client has read enough.
     turn: Mutex<()>,
 }
 
@@ -106,6 +106,7 @@ impl Peer {
             calls: Cell::new(0),
             long_calls: Cell::new(0),
             sender: RefCell::default(),
+            next_call: Mutex::default(),
             small: Responses::default(),
             large: Responses::default(),
             events: Arc::default(),
@@ -134,29 +135,34 @@ impl Peer {
         backlog.bytes.load(Relaxed) > UNREAD_BYTES_FREE && self.origin.account.must_pause()
     }
 
-    /// True if a response of this size may be queued now.
-    pub(crate) fn has_space(&self, server: &Server, bytes: usize) -> bool {
-        let size = Size::of(bytes);
-        let is_next = || server.large_reads.try_lock().is_ok() && !server.buffers.is_exhausted();
-        !self.must_read(&self.responses(size).backlog) && (size == Size::Small || is_next())
+    /// Returns whether the client has read enough for another response of `size`.
+    pub(crate) fn has_space(&self, size: Size) -> bool {
+        !self.must_read(&self.responses(size).backlog)
     }
 
-    /// Waits until it may, and keeps that space. Connections take turns with their large responses.
-    ///
-    /// A response does not join the pool's queue, because its own request may hold the overdraft.
-    pub(crate) async fn await_space(&self, server: &Server, bytes: usize) -> Held {
-        let size = Size::of(bytes);
-        let Responses { backlog, turn } = self.responses(size);
-        let _own_turn = turn.lock().await;
-        pause_while(server, || self.must_read(backlog)).await;
-        if size == Size::Large {
-            let _turn = server.large_reads.lock().await;
-            // The wait is limited, because the requests of waiting reads may be filling the pool.
-            let clock = &server.env.clock;
-            let end = clock.now() + Duration::from_millis(UNREAD_STALL_MS_MAX);
-            pause_while(server, || server.buffers.is_exhausted() && clock.now() < end).await;
-        }
-        self.reserve(size, bytes)
+    /// Waits until the client has read enough to start another call.
+    pub(crate) async fn await_call(&self, server: &Server) {
+        let _turn = self.next_call.lock().await;
+        pause_while(server, || !self.has_space(Size::Small)).await;
+    }
+
+    /// Waits for [`Peer::has_space`]. The connection's other waiting responses of that size stay
+    /// behind until the result is dropped.
+    pub(crate) async fn await_turn(&self, server: &Server, size: Size) -> MutexGuard<'_, ()> {
+        let turn = self.responses(size).turn.lock().await;
+        pause_while(server, || !self.has_space(size)).await;
+        turn
+    }
+
+    /// Waits until the client and the pool have space for a response that copies `bytes` of shared
+    /// data. The reply of a read needs only [`Peer::await_turn`], because the node has admitted it.
+    pub(crate) async fn await_space(&self, server: &Server, bytes: usize) {
+        let _turn = self.await_turn(server, Size::of(bytes)).await;
+        pause_while(server, || !self.pool_has_space(bytes)).await;
+    }
+
+    fn pool_has_space(&self, bytes: usize) -> bool {
+        bytes <= UNREAD_BYTES_FREE || self.origin.account.has_space_for(bytes)
     }
 
     /// True if so many bytes of events may be queued. A client that does not read them has to wait
@@ -164,7 +170,7 @@ impl Peer {
     pub(crate) fn has_space_for_events(&self, bytes: usize) -> bool {
         self.events.bytes.load(Relaxed) <= CONNECTION_EVENT_BYTES_MAX
             && !self.must_read(&self.events)
-            && (Size::of(bytes) == Size::Small || !self.origin.account.pool().is_exhausted())
+            && self.pool_has_space(bytes)
     }
 
     /// Tells the pool whether the connection's memory depends on the client, which has yet to

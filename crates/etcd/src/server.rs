@@ -78,8 +78,6 @@ pub struct Server {
     /// Calls under way.
     pub(crate) calls: Cell<usize>,
     pub(crate) buffers: Pool,
-    /// Held by the large read that is next when there is space.
-    pub(crate) large_reads: Mutex<()>,
     /// Held by the change of users or roles that is under way.
     pub(crate) changes_of_users: Mutex<()>,
     pub(crate) stats: Stats,
@@ -112,7 +110,6 @@ impl Server {
             },
             calls: Cell::new(0),
             buffers: options.buffers,
-            large_reads: Mutex::default(),
             changes_of_users: Mutex::default(),
             stats: Stats::new(),
             cut_off: watch::Sender::new(false),

@@ -20,7 +20,7 @@ pub(crate) use self::cluster::{Needs, health};
 use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Done, Message, ResponseHeader};
 use crate::method::Method;
-use crate::peer::{Held, Size};
+use crate::peer::Size;
 use crate::status::{Code, Status};
 use crate::wire::Wire;
 
@@ -28,8 +28,8 @@ use crate::wire::Wire;
 /// frequent ones need no memory for them.
 pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     // A client that leaves its responses unread must wait before it causes more.
-    if !call.peer.has_space(&call.server, 0) {
-        drop(Box::pin(call.peer.await_space(&call.server, 0)).await);
+    if !call.peer.has_space(Size::Small) {
+        Box::pin(call.peer.await_call(&call.server)).await;
     }
     match call.method {
         Method::Range => kv::range(call, wire).await,
@@ -101,21 +101,20 @@ async fn answer<R: Request + 'static, M: Message>(
 /// Executes `command`, and returns when its response may be queued. Only the reply tells how large
 /// that is. So a read without space drops its reply, waits for its turn, and is executed again.
 async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, Status> {
-    let (peer, mut kept) = (&call.peer, None);
+    let mut turn = None;
     loop {
         let reply = call.execute(command).await?;
-        let weight = reply.weight();
-        let fits_kept = kept.take().is_some_and(|kept: Held| weight <= 2 * kept.counted());
+        let size = Size::of(reply.weight());
         match reply {
             reply if command.spec.is_write() => return Ok(reply),
             // etcd's text for that error is about a full store.
             Reply::Error(error) if error.code == ErrorCode::Oom => {
                 return Err(Status::new(Code::ResourceExhausted, error.message));
             }
-            reply if fits_kept || peer.has_space(&call.server, weight) => return Ok(reply),
+            reply if turn.is_some() || call.peer.has_space(size) => return Ok(reply),
             reply => call.server.api.free(Box::new(reply)),
         }
-        kept = Some(Box::pin(peer.await_space(&call.server, weight.min(OUTPUT_BYTES_MAX))).await);
+        turn = Some(Box::pin(call.peer.await_turn(&call.server, size)).await);
     }
 }
 
@@ -127,7 +126,7 @@ async fn send_report<M: Message>(
     weight: usize,
     make: impl FnOnce(Option<ResponseHeader>) -> M + Send + 'static,
 ) -> Result<(), Status> {
-    drop(call.peer.await_space(&call.server, weight).await);
+    call.peer.await_space(&call.server, weight).await;
     let header = Some(call.server.header(call.server.revision()));
     send(call, wire, Response { weight, is_of_write: false }, move || Ok(make(header))).await
 }

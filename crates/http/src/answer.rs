@@ -6,6 +6,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use quorate_api::Reply;
 use quorate_api::buffers::Charge;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use serde::Serialize;
 
 use crate::charged::{self, WhenFull};
@@ -78,8 +79,11 @@ pub(crate) async fn json_of_any<T: Serialize>(
     when_full: WhenFull,
     shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
 ) -> Result<Response, Problem> {
-    let (weight, mut charge) = (reply.weight(), client.account().charge(0));
-    charged::resize(&mut charge, weight, when_full)?;
+    let weight = reply.weight();
+    if weight > OUTPUT_BYTES_MAX {
+        return Err(charged::too_large());
+    }
+    let charge = client.account().charge(weight);
     client.work(weight, move || json_charged(charge, when_full, &shape(reply)?)).await
 }
 

@@ -11,7 +11,7 @@ use crate::error::{Problem, ProblemKind};
 /// A longer response is first only measured, and is encoded again once it has been charged.
 const UNCOUNTED_BYTES_MAX: usize = 256 * 1024;
 
-/// What happens to a response if unread responses have overdrawn the pool.
+/// What happens to a response that grows while the pool is above its ceiling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WhenFull {
     /// The request fails. This is only correct for a request that changes nothing.
@@ -20,17 +20,14 @@ pub(crate) enum WhenFull {
     Send,
 }
 
-/// Changes `charge` to the size of a response.
-pub(crate) fn resize(
-    charge: &mut Charge,
-    bytes: usize,
-    when_full: WhenFull,
-) -> Result<(), Problem> {
+/// Changes `charge` from the size of a reply to the size of its response. The node has admitted the
+/// reply, so only a response that is much larger than the reply can be refused.
+fn resize(charge: &mut Charge, bytes: usize, when_full: WhenFull) -> Result<(), Problem> {
     if bytes > OUTPUT_BYTES_MAX {
         return Err(too_large());
     }
-    if when_full == WhenFull::Refuse && bytes > charge.bytes() {
-        charge.account().pool().check_reply(charge.bytes(), bytes - charge.bytes())?;
+    if when_full == WhenFull::Refuse && bytes > 2 * charge.bytes() {
+        charge.account().check_reply(bytes - charge.bytes())?;
     }
     charge.set(bytes);
     Ok(())
@@ -60,7 +57,7 @@ pub(crate) fn encode(
     Ok(attach(charge, out.kept.into()))
 }
 
-fn too_large() -> Problem {
+pub(crate) fn too_large() -> Problem {
     let detail = format!(
         "The JSON response would exceed the limit of {OUTPUT_BYTES_MAX} bytes. Request less data \
          at a time, or read each value separately as raw bytes."

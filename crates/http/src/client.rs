@@ -28,7 +28,7 @@ use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 
 use crate::body::PipeTurn;
-use crate::charged::{self, WhenFull};
+use crate::charged;
 use crate::error::{Problem, ProblemKind};
 use crate::history::sample::Samples;
 use crate::options::{Certificates, Options};
@@ -518,11 +518,9 @@ impl Client {
         &self.peer.account
     }
 
-    /// Charges the response of a read until it is sent. The error says that nothing was changed.
-    pub(crate) fn hold(&self, bytes: Bytes) -> Result<Bytes, Problem> {
-        let mut charge = self.account().charge(0);
-        charged::resize(&mut charge, bytes.len(), WhenFull::Refuse)?;
-        Ok(charged::attach(charge, bytes))
+    /// Charges the response of a read until it is sent.
+    pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
+        charged::attach(self.account().charge(bytes.len()), bytes)
     }
 
     /// Does `work` on so many `bytes`: on a lane if they are many, because other clients must not

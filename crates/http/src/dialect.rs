@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::answer;
 use crate::client::Client;
 use crate::error::{Problem, ProblemKind};
+use crate::v1::FoundValue;
 
 /// Answers with the value of a key as text, in the `shape` of a dialect. It is empty when the key
 /// does not exist, as in the predecessors.
@@ -24,20 +25,17 @@ async fn get<T: Serialize>(
     consistency: Consistency,
     shape: impl FnOnce(String, String) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
-    let reply = client.read(["GET", &key], consistency).await?;
+    // Unlike GET, this command waits for the buffer pool, which the copy in the response needs.
+    let reply = client.read(["KV.GET", &key], consistency).await?;
     answer::json_of(client, reply, |reply| Ok(shape(key, text(reply)?))).await
 }
 
 fn text(reply: Reply) -> Result<String, Problem> {
-    match reply {
-        Reply::Nil => Ok(String::new()),
-        Reply::Bulk(value) => String::from_utf8(value.into()).map_err(|_| {
-            Problem::new(
-                ProblemKind::NotText,
-                "The value is not UTF-8 and can't be shown in JSON. Get its bytes from \
-                 /v1/kv/<key>.",
-            )
-        }),
-        _ => Err(Problem::unexpected_reply()),
-    }
+    let Some(found) = FoundValue::from(reply)? else { return Ok(String::new()) };
+    String::from_utf8(found.value.into()).map_err(|_| {
+        Problem::new(
+            ProblemKind::NotText,
+            "The value is not UTF-8 and can't be shown in JSON. Get its bytes from /v1/kv/<key>.",
+        )
+    })
 }

@@ -40,7 +40,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     let mut response = match condition::freshness(&head.headers, revision)? {
         Freshness::Failed => return Err(condition::failed(Some(revision))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::value(&head.headers, client.hold(value)?),
+        Freshness::Send => answer::value(&head.headers, client.hold(value)),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));
@@ -125,14 +125,14 @@ pub(crate) fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// The result of `KV.GET`.
-struct FoundValue {
-    value: Bytes,
+pub(crate) struct FoundValue {
+    pub(crate) value: Bytes,
     revision: u64,
     expires_at_ms: Option<i64>,
 }
 
 impl FoundValue {
-    fn from(reply: Reply) -> Result<Option<Self>, Problem> {
+    pub(crate) fn from(reply: Reply) -> Result<Option<Self>, Problem> {
         let fields = match reply {
             Reply::Nil => return Ok(None),
             Reply::Array(fields) => <[Reply; 3]>::try_from(fields).ok(),

@@ -2,7 +2,7 @@
 //!
 //! A read waits at the [`barrier`] until its read index is applied, and then runs on the event loop
 //! with a work budget. If the read exceeds the budget or needs a record that is not in memory, it
-//! is [`deferred`] to a worker thread.
+//! is [`deferred`] to a worker thread. So is a read whose reply does not fit into the buffer pool.
 
 pub(crate) mod barrier;
 pub(crate) mod deferred;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use quorate_api::{Answer, Error};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Group, Index};
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 use quorate_env::Mono;
 use quorate_keyspace::Read;
 
@@ -143,6 +143,14 @@ impl Reads {
                 })
             };
             match outcome {
+                Ok(Read::Reply(reply))
+                    if on.settings.buffers.is_over_limit()
+                        && !has_scripts
+                        && read.waiter.lacks_space_for(&reply) =>
+                {
+                    on.free(Box::new(reply));
+                    self.deferred.defer(on, read, Deferral::OverBudget, None);
+                }
                 Ok(outcome) => self.finish(on, read, outcome),
                 Err(EngineError::Deferred(cause)) => {
                     let scripts = has_scripts.then(|| scripts.prepare_read(on, parts.conditions()));

@@ -113,10 +113,10 @@ impl CommandKind {
 pub(crate) type Weighed = (Answer, Option<Box<Charge>>);
 
 /// Smaller answers are not worth weighing.
-const WEIGHED_BYTES_MIN: usize = 4 * 1024;
+pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large answers own their memory until the connection takes them. Lists and the answers of
-/// writes always do. All other answers share their memory with the engine.
+/// Which large answers own their memory until the connection takes them. Lists, copies and the
+/// answers of writes always do. All other answers share their memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Owned {
     /// All: the engine reads them from a disk.
@@ -464,7 +464,7 @@ impl State {
         }
         let account = self.account_in(pool);
         if !waiter.kind.is_write()
-            && let Err(refusal) = pool.check_reply(account.bytes(), bytes)
+            && let Err(refusal) = account.check_reply(bytes)
         {
             return (Err(refusal), None);
         }
@@ -482,7 +482,10 @@ impl State {
     fn pool_of(&self, kind: CommandKind, reply: &Reply) -> Option<&Pool> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
         let is_from_write = matches!(reply, Reply::Bulk(_)) && kind.is_write();
-        let is_owned = is_list || is_from_write || self.owned == Owned::All || self.remakes;
+        let is_copy = matches!(reply, Reply::Bulk(value)
+            if value.len() >= WEIGHED_BYTES_MIN && value.is_unique());
+        let is_owned =
+            is_list || is_from_write || is_copy || self.owned == Owned::All || self.remakes;
         self.pool.as_ref().filter(|_| is_owned)
     }
 
@@ -621,18 +624,33 @@ impl Waiter {
         self.pipeline.0.borrow().is_abandoned
     }
 
-    /// True while its client has a large answer to take before this one, or while the node has no
+    /// True while its client has large answers to take before this one, or while the node has no
     /// memory for another large answer.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.pipeline.0.borrow();
-        let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
-        let is_large = |answer: &Option<Weighed>| matches!(answer, Some((_, Some(_))));
-        // The session's later answers can only be freed after this one.
-        let lacks_memory = || {
-            state.account.get().is_none_or(|account| account.bytes() == 0)
-                && state.pool.as_ref().is_some_and(Pool::is_exhausted)
-        };
-        !state.is_abandoned && (state.answers.iter().take(before).any(is_large) || lacks_memory())
+        if state.is_abandoned {
+            return false;
+        }
+        if state.account.get().is_some_and(|account| account.bytes() > 0) {
+            // The next answer must not wait for memory that only the later answers can free.
+            return self.number > state.base;
+        }
+        state.pool.as_ref().is_some_and(Pool::is_exhausted)
+    }
+
+    /// Returns the account that counts the session's answers, if they are counted.
+    pub(crate) fn account(&self) -> Option<Account> {
+        let state = self.pipeline.0.borrow();
+        Some(state.account_in(state.pool.as_ref()?).clone())
+    }
+
+    /// Returns whether the read must drop `reply`, and run again when there is memory.
+    #[cold]
+    pub(crate) fn lacks_space_for(&self, reply: &Reply) -> bool {
+        let state = self.pipeline.0.borrow();
+        let Some(pool) = state.pool_of(self.kind, reply) else { return false };
+        let bytes = self.weight_of(reply);
+        bytes >= WEIGHED_BYTES_MIN && !state.account_in(pool).has_space_for(bytes)
     }
 
     /// The error to send instead of `reply`, if the session has ended or there is no space for it.
@@ -641,8 +659,9 @@ impl Waiter {
         if state.is_abandoned {
             return Some(Error::not_applied("the client's session has ended"));
         }
-        let held = state.account.get().map_or(0, Account::bytes);
-        state.pool_of(self.kind, reply)?.check_reply(held, self.weight_of(reply)).err()
+        let bytes = self.weight_of(reply);
+        let pool = state.pool_of(self.kind, reply).filter(|_| bytes >= WEIGHED_BYTES_MIN)?;
+        state.account_in(pool).check_reply(bytes).err()
     }
 
     /// The highest index at which an answer to its session was true.

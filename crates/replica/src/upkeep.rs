@@ -57,6 +57,7 @@ impl Replica {
         on.tell_neighbours();
         on.note_key_kinds();
         self.limit.watch(on);
+        on.settings.buffers.set_spare_memory(on.spare_bytes());
         self.limit.size_tables(on, writes);
         self.eviction.on_tick(on, writes);
         Ok(self.cleanup.on_tick(on)?)

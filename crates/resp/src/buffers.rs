@@ -4,11 +4,12 @@
 //! Small amounts are not recorded, so ordinary traffic never touches the state that threads share.
 
 use std::collections::VecDeque;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use quorate_api::buffers::{Account, Charge, Pool};
 use quorate_api::limits::{
-    BUFFER_POOL_BYTES_MAX, PIPELINE_BYTES_MAX, UNREAD_BYTES_EASY, UNREAD_BYTES_FREE,
+    BUFFER_POOL_BYTES_MAX, OUTPUT_BYTES_PAUSE, PIPELINE_BYTES_MAX, UNREAD_BYTES_EASY,
+    UNREAD_BYTES_FREE,
 };
 
 /// Submitted commands are recorded in groups of at least this size.
@@ -22,7 +23,7 @@ enum Pressure {
     None,
     /// A client that reads slowly is paused rather than buffered.
     PoolBusy,
-    /// The connection is above its share of a tight pool, or overdraws the pool.
+    /// The pool does not cover all of the connection's memory, or the connection has the overdraft.
     AboveShare,
 }
 
@@ -39,6 +40,8 @@ pub(crate) struct Buffers {
     /// How many copies of a submitted command the node holds.
     copies: usize,
     unsent: usize,
+    /// The memory reserved for the replies of a client that reads only after its whole pipeline.
+    output_reserved: usize,
     /// The highest pressure of this turn. It falls only between turns, because nothing would wake a
     /// connection whose reason to pause disappears unnoticed.
     pressure: Pressure,
@@ -58,6 +61,7 @@ impl Buffers {
             open_group: 0,
             copies: 1,
             unsent: 0,
+            output_reserved: 0,
             pressure: Pressure::None,
             has_waited: false,
             was_queued: false,
@@ -83,20 +87,42 @@ impl Buffers {
         self.charge.is_waiting()
     }
 
+    /// Returns by how much the connection's buffers may still grow.
+    pub(crate) fn margin_left(&self) -> usize {
+        self.charge.margin_left()
+    }
+
     #[inline]
-    pub(crate) fn is_above_share(&self) -> bool {
+    fn is_above_share(&self) -> bool {
         self.pressure == Pressure::AboveShare
     }
 
-    /// Returns whether a client that reads slowly should be paused rather than buffered.
-    pub(crate) fn is_pool_busy(&self) -> bool {
-        self.pressure >= Pressure::PoolBusy
+    /// Returns whether the client must read some of `unsent` bytes before more are added.
+    #[inline]
+    pub(crate) fn is_too_much_unsent(&self, unsent: usize) -> bool {
+        let unsent_max = match self.pressure {
+            Pressure::None => return false,
+            Pressure::PoolBusy => OUTPUT_BYTES_PAUSE,
+            Pressure::AboveShare => UNREAD_BYTES_FREE,
+        };
+        unsent >= unsent_max.max(self.output_reserved)
     }
 
     /// Returns whether some submitted commands must be answered before another is executed.
     #[inline]
     pub(crate) fn has_too_much_submitted(&self) -> bool {
-        self.submitted > 0 && (self.is_above_share() || self.submitted >= PIPELINE_BYTES_MAX)
+        self.submitted > 0 && self.submitted >= self.submitted_max()
+    }
+
+    fn submitted_max(&self) -> usize {
+        if !self.is_above_share() {
+            PIPELINE_BYTES_MAX
+        } else if self.charge.is_overdrawn() && self.output_reserved > 0 {
+            // The overdraft is repaid only after the whole pipeline, and others may wait for it.
+            OUTPUT_BYTES_PAUSE
+        } else {
+            0
+        }
     }
 
     /// Records the size of the session's command `number`. A router keeps a second copy.
@@ -137,19 +163,37 @@ impl Buffers {
         if bytes <= UNREAD_BYTES_FREE || bytes <= self.unsubmitted {
             return Poll::Ready(());
         }
-        self.poll_grow(cx, rounded(bytes))
+        self.poll_reserve_more(cx, rounded(bytes))
     }
 
-    fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
-        self.has_waited = true;
-        let total = self.total() - self.unsubmitted + bytes;
-        if self.charge.poll_grow(cx, total).is_pending() {
-            self.was_queued = true;
-            return Poll::Pending;
-        }
+    fn poll_reserve_more(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+        ready!(self.poll_grow(cx, bytes - self.unsubmitted));
         self.unsubmitted = bytes;
         self.update();
         Poll::Ready(())
+    }
+
+    /// Waits until the unsent replies may occupy `bytes`.
+    pub(crate) fn poll_reserve_output(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+        ready!(self.poll_grow(cx, bytes.saturating_sub(self.output_bytes())));
+        self.output_reserved = bytes;
+        self.update();
+        Poll::Ready(())
+    }
+
+    /// Undoes [`Buffers::poll_reserve_output`].
+    #[inline]
+    pub(crate) fn release_output(&mut self) {
+        if std::mem::take(&mut self.output_reserved) > 0 {
+            self.update();
+        }
+    }
+
+    fn poll_grow(&mut self, cx: &mut Context<'_>, more: usize) -> Poll<()> {
+        self.has_waited = true;
+        let grown = self.charge.poll_grow(cx, self.total() + more);
+        self.was_queued |= grown.is_pending();
+        grown
     }
 
     #[inline]
@@ -170,7 +214,11 @@ impl Buffers {
     }
 
     fn total(&self) -> usize {
-        self.unsubmitted + self.copies * self.submitted + self.unsent
+        self.unsubmitted + self.copies * self.submitted + self.output_bytes()
+    }
+
+    fn output_bytes(&self) -> usize {
+        self.unsent.max(self.output_reserved)
     }
 
     #[inline(never)]

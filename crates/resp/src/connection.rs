@@ -2,8 +2,7 @@
 //!
 //! Each poll executes the received commands, collects the node's responses, and ends with one
 //! socket write. The work per poll is bounded. Some clients send a whole pipeline before reading
-//! any reply. Their commands are executed while there is memory for the replies, and are buffered
-//! after that.
+//! any reply, so the connection then buffers either their commands or their replies.
 
 mod departure;
 mod memory;
@@ -25,6 +24,7 @@ use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
 use self::departure::Departure;
+use self::memory::ReadAhead;
 use crate::decode::{Decoded, Decoder};
 use crate::input::Input;
 use crate::registry::Profile;
@@ -61,6 +61,7 @@ pub(crate) struct Connection {
     is_at_end: bool,
     /// The last read from the socket has found no data.
     is_drained: bool,
+    read_ahead: ReadAhead,
     departure: Option<Box<Departure>>,
     /// Fires when it is time to check again whether the client reads.
     alarm: Option<Sleep>,
@@ -112,6 +113,7 @@ impl Connection {
             is_starved: false,
             is_at_end: false,
             is_drained: false,
+            read_ahead: ReadAhead::default(),
             departure: None,
             alarm: None,
             linger: None,
@@ -281,6 +283,7 @@ impl Connection {
                     }
                     stats::add(&self.server.counters.bytes_in, count as u64);
                     budget.bytes = budget.bytes.saturating_sub(count);
+                    self.read_ahead.received += count;
                     self.is_starved = false;
                     self.is_drained = false;
                     progress = true;
@@ -352,6 +355,7 @@ impl Connection {
         let stalled = &self.session.profile.stalled;
         if sent {
             stalled.set(None);
+            self.read_ahead.received = 0;
         } else if stalled.get().is_none() || self.session.replies.unsent_bytes() < before {
             stalled.set(Some(self.server.env.clock.now()));
         } else {
@@ -371,7 +375,7 @@ impl Connection {
         let ends = self.session.replies.has_last_words || self.session.is_sending_file();
         let is_reading_ahead = self.session.replies.must_read_ahead();
         let waits = || match is_reading_ahead {
-            true => self.is_read_ahead_full(),
+            true => self.read_ahead.is_full,
             false => self.session.replies.is_output_full(),
         };
         let Some(since) = self.session.profile.stalled.get().filter(|_| ends || waits()) else {

@@ -31,7 +31,7 @@ use crate::translated::Finish;
 /// The most answers with lists that a connection may wait for.
 const LISTS_AWAITED_MAX: usize = 128;
 
-/// Whether an answer may be replaced by an error when memory is short.
+/// The kind of command that an awaited answer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     /// A read. Refusing it changes nothing.
@@ -43,11 +43,6 @@ pub(crate) enum Due {
 }
 
 impl Due {
-    /// True for an answer that may be withheld.
-    pub(crate) fn is_read(self) -> bool {
-        self != Self::Write
-    }
-
     /// Its weight in the limit on awaited answers. Lists weigh more, so that fewer wait for a slow
     /// client.
     fn count(self) -> usize {
@@ -179,44 +174,39 @@ impl Replies {
 
     /// True while the client must read before more is answered.
     pub(crate) fn is_output_full(&self) -> bool {
-        self.is_much(self.unsent_bytes())
-    }
-
-    /// True for more unread bytes than a connection may have before its client reads some of them.
-    #[inline]
-    fn is_much(&self, bytes: usize) -> bool {
-        let reads_slowly = bytes >= OUTPUT_BYTES_PAUSE && !self.is_deaf;
-        bytes >= UNREAD_BYTES_FREE
-            && (self.buffers.is_above_share() || (reads_slowly && self.buffers.is_pool_busy()))
+        self.buffers.is_too_much_unsent(self.unsent_bytes())
     }
 
     /// True while no more commands may be executed.
     pub(crate) fn is_full(&self) -> bool {
         self.awaited >= PIPELINE_COMMANDS_MAX
             || self.slot_bytes >= OUTPUT_BYTES_PAUSE
-            || self.is_much(self.unsent_bytes() + self.slot_bytes)
+            || self.buffers.is_too_much_unsent(self.unsent_bytes() + self.slot_bytes)
     }
 
     /// Remembers whether the client reads nothing while it writes. Waiting for such a client would
     /// never end.
     pub(crate) fn set_deaf(&mut self, is_deaf: bool) {
         self.is_deaf = is_deaf;
+        if !is_deaf {
+            self.buffers.release_output();
+        }
     }
 
-    /// True when further commands must be buffered without being executed: there is no memory for
-    /// their replies, and the client will not read before it has written everything.
+    /// True when the connection must keep receiving although its output is full, because the client
+    /// will not read before it has written everything.
     #[inline]
     pub(crate) fn must_read_ahead(&self) -> bool {
         self.is_deaf && self.is_output_full()
     }
 
-    /// Checks that there is memory for a reply of `bytes` to a command that changes nothing.
+    /// Checks that there is memory for a reply of `bytes` that the front-end has built itself.
     #[inline]
     pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Error> {
         if bytes <= UNREAD_BYTES_FREE {
             return Ok(());
         }
-        self.server.shared.pool.check_reply(self.unsent_bytes(), bytes)
+        self.buffers.account().check_reply(bytes)
     }
 
     /// True if the next answer is that of a read which may take long.

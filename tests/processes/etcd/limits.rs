@@ -202,10 +202,10 @@ fn small_node() -> Cluster {
     Cluster::with_flags(1, &["--max-memory", "480mb"])
 }
 
-/// Takes the unreserved part of the smallest buffer pool and its overdraft, by announcing messages.
+/// Announces messages that take what the smallest pool covers for one account, and the overdraft.
 async fn occupy_pool(client: &Client) -> Vec<(Sender, Receiver)> {
     let mut calls = Vec::new();
-    for length in [COMMAND_BYTES_MAX, COMMAND_BYTES_MAX / 2, COMMAND_BYTES_MAX] {
+    for length in [COMMAND_BYTES_MAX, 8_300_000, COMMAND_BYTES_MAX] {
         let (mut sender, receiver) = client.open(Method::Put).await.unwrap();
         let length = u32::try_from(length).unwrap().to_be_bytes();
         sender.send_bytes([&[0][..], &length].concat().into()).unwrap();

@@ -9,8 +9,32 @@ use bytes::Bytes;
 
 use super::Pool;
 use super::state::Ticket;
+use crate::Error;
 use crate::acl::DEFAULT_USER;
 use crate::limits::UNREAD_BYTES_FREE;
+
+/// The pool is updated only when an account's size crosses a multiple of this, so that small
+/// changes take no lock.
+const STEP_BYTES: usize = UNREAD_BYTES_FREE / 4;
+
+/// A kind of buffer that belongs to no single connection, and has one account for the whole node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consumer {
+    /// Pub/sub messages that subscribers have not read.
+    UnreadMessages,
+    /// Pub/sub messages that await dispatch to subscribers.
+    QueuedMessages,
+    /// Invalidations for client-side caches.
+    Invalidations,
+    /// Blocked commands.
+    BlockedCommands,
+    /// Elements that were popped for a client that has left, and wait to return to their keys.
+    UndeliveredElements,
+}
+
+impl Consumer {
+    pub(super) const COUNT: usize = Self::UndeliveredElements as usize + 1;
+}
 
 /// The part of an account that the pool reads.
 #[derive(Debug, Default)]
@@ -19,11 +43,14 @@ pub(super) struct Balance {
     pub(super) id: AtomicU64,
     /// The sum of all charges.
     pub(super) bytes: AtomicUsize,
+    /// The part of `bytes` that the pool covers.
+    pub(super) covered: AtomicUsize,
+    pub(super) has_debt: AtomicBool,
     /// The number of bytes that the client has sent or read.
     pub(super) transferred: AtomicUsize,
     pub(super) awaits_client: AtomicBool,
     pub(super) is_evicted: AtomicBool,
-    /// The account holds replies that are on their way to a connection, and cannot be evicted.
+    /// The account belongs to no connection, and cannot be evicted.
     pub(super) is_internal: bool,
     owner: Mutex<Owner>,
 }
@@ -35,6 +62,10 @@ pub(super) struct Owner {
 }
 
 impl Balance {
+    pub(super) fn internal() -> Self {
+        Self { is_internal: true, ..Self::default() }
+    }
+
     pub(super) fn owner(&self) -> MutexGuard<'_, Owner> {
         self.owner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,7 +96,13 @@ impl Pool {
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
         let awaits_client = AtomicBool::new(true);
-        self.open(Balance { is_internal: true, awaits_client, ..Balance::default() }, user)
+        self.open(Balance { awaits_client, ..Balance::internal() }, user)
+    }
+
+    /// Returns the node's account for `consumer`.
+    pub fn account_of(&self, consumer: Consumer) -> Account {
+        let balance = self.0.consumers.get(consumer as usize).expect("each consumer has one");
+        Account { pool: self.clone(), balance: Arc::clone(balance) }
     }
 
     fn open(&self, balance: Balance, user: Bytes) -> Account {
@@ -111,9 +148,32 @@ impl Account {
     /// requests have completed or its client has read some replies.
     #[inline]
     pub fn must_pause(&self) -> bool {
-        self.pool.is_tight()
-            && self.bytes() > UNREAD_BYTES_FREE
-            && !self.pool.update(|state| state.is_within_share(&self.balance, 0))
+        self.balance.has_debt.load(Relaxed)
+    }
+
+    /// Returns whether a reply of `bytes` may be added now. If not, the caller must drop the reply,
+    /// and repeat the read later.
+    #[inline]
+    pub fn has_space_for(&self, bytes: usize) -> bool {
+        !self.pool.is_over_limit() || self.stays_below(self.pool.limit(), bytes)
+    }
+
+    /// Decides whether `bytes` that cannot wait may be added. Never call this for the reply to a
+    /// write, because the write has already taken effect.
+    ///
+    /// # Errors
+    /// Returns `Overloaded` if the pool is above its ceiling, and the account would not be covered.
+    #[inline]
+    pub fn check_reply(&self, bytes: usize) -> Result<(), Error> {
+        if !self.pool.is_over_limit() || self.stays_below(self.pool.ceiling(), bytes) {
+            return Ok(());
+        }
+        Err(Pool::overloaded())
+    }
+
+    fn stays_below(&self, load_max: usize, more: usize) -> bool {
+        self.bytes() + more <= UNREAD_BYTES_FREE
+            || self.pool.update(|state| state.admit_reply(&self.balance, more, load_max))
     }
 
     /// Records whether only the client can free the account's memory, by reading its replies or by
@@ -176,6 +236,13 @@ impl Charge {
         self.overdraft.is_some()
     }
 
+    /// Returns by how much an account's only charge may still grow within the pool's
+    /// [margin](Pool::margin).
+    pub fn margin_left(&self) -> usize {
+        let debt = self.bytes.saturating_sub(self.account.balance.covered.load(Relaxed));
+        self.account.pool.margin().saturating_sub(debt)
+    }
+
     /// Changes the charge to `bytes`, regardless of the pool's limit. Use this for memory that is
     /// already allocated, or has been freed.
     #[inline]
@@ -194,8 +261,8 @@ impl Charge {
         if balance.is_internal && bytes < previous {
             self.account.record_transfer(previous - bytes);
         }
-        if before.max(before.wrapping_add(difference)) <= UNREAD_BYTES_FREE && !self.is_overdrawn()
-        {
+        let steps = |total: usize| total.max(UNREAD_BYTES_FREE).div_ceil(STEP_BYTES);
+        if steps(before) == steps(before.wrapping_add(difference)) && !self.is_overdrawn() {
             return;
         }
         pool.update(|state| {
@@ -209,9 +276,9 @@ impl Charge {
     /// Raises the charge to at least `bytes` as soon as the pool allows that. After `Pending`, call
     /// this method again or call [`Charge::stop_waiting`].
     ///
-    /// The caller must limit `bytes` to the size of about one request, and should ask for a whole
-    /// [`reservation`](super::reservation) at once. A task must not wait on one charge while only
-    /// that task can release another.
+    /// The caller must limit `bytes` to about one request or to the [margin](Self::margin_left),
+    /// and should ask for a whole [`reservation`](super::reservation) at once. A task must not wait
+    /// on one charge while only that task can release another.
     pub fn poll_grow(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         loop {
             let Account { pool, balance } = &self.account;

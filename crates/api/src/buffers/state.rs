@@ -9,11 +9,13 @@ use bytes::Bytes;
 
 use super::account::Balance;
 use super::grant_order::GrantOrder;
-use super::unreserved;
 use crate::limits::UNREAD_BYTES_FREE;
 
 /// A client is stalled after this many reviews without progress, which take one second.
 const STALL_REVIEWS: u32 = 10;
+/// The same for a client that also waits for memory. Such a client usually reads as soon as it has
+/// sent the rest of its pipeline.
+const WAITING_STALL_REVIEWS: u32 = 10 * STALL_REVIEWS;
 /// A smaller transfer is not progress. Otherwise one byte per second would keep any memory.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
 
@@ -26,6 +28,8 @@ struct Entry {
     balance: Arc<Balance>,
     user: Bytes,
     counted: usize,
+    /// The part of `counted` that the pool covers. The rest is debt.
+    covered: usize,
     /// The number of the account's charges that wait for memory.
     waiting: usize,
     /// The value of [`Balance::transferred`] when the client last made progress.
@@ -34,8 +38,12 @@ struct Entry {
 }
 
 impl Entry {
-    fn is_stalled(&self) -> bool {
-        self.reviews_without_progress >= STALL_REVIEWS
+    fn debt(&self) -> usize {
+        self.counted - self.covered
+    }
+
+    fn has_stalled_for(&self, reviews: u32) -> bool {
+        self.reviews_without_progress >= reviews && !self.balance.is_evicted.load(Relaxed)
     }
 }
 
@@ -43,6 +51,7 @@ impl Entry {
 struct UserTotal {
     accounts: usize,
     bytes: usize,
+    covered: usize,
 }
 
 #[derive(Debug)]
@@ -56,6 +65,8 @@ struct Request {
 pub(super) struct State {
     pub(super) limit: usize,
     pub(super) used: usize,
+    /// The part of `used` that is not debt.
+    covered: usize,
     entries: BTreeMap<u64, Entry>,
     users: BTreeMap<Bytes, UserTotal>,
     queue: BTreeMap<Ticket, Request>,
@@ -64,10 +75,6 @@ pub(super) struct State {
     overdraft: Option<(Ticket, u64)>,
     /// The source of account IDs and tickets.
     last_number: u64,
-    /// The size of the largest account at the last review.
-    largest: usize,
-    /// The memory that only clients could free at the last review.
-    awaiting_clients: usize,
     /// A read was postponed or rejected since the last review.
     has_denied_read: bool,
     pub(super) is_supervised: bool,
@@ -103,6 +110,7 @@ impl State {
             balance: Arc::clone(balance),
             user: Bytes::new(),
             counted: 0,
+            covered: 0,
             waiting: 0,
             transferred: balance.transferred.load(Relaxed),
             reviews_without_progress: 0,
@@ -110,57 +118,79 @@ impl State {
         change(&mut entry);
         let bytes = balance.bytes.load(Relaxed);
         entry.counted = if bytes > UNREAD_BYTES_FREE { bytes } else { 0 };
+        entry.user = balance.owner().user.clone();
+        if entry.counted <= entry.covered || self.can_cover(&entry.user, entry.counted, 0) {
+            entry.covered = entry.counted;
+        }
+        balance.covered.store(entry.covered, Relaxed);
+        balance.has_debt.store(entry.debt() > 0, Relaxed);
         if entry.counted == 0 && entry.waiting == 0 {
             return;
         }
-        entry.user = balance.owner().user.clone();
         let total = self.users.entry(entry.user.clone()).or_default();
         total.accounts += 1;
         total.bytes += entry.counted;
+        total.covered += entry.covered;
         self.used += entry.counted;
+        self.covered += entry.covered;
         self.entries.insert(id, entry);
     }
 
     fn remove_entry(&mut self, id: u64) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
         self.used -= entry.counted;
+        self.covered -= entry.covered;
         let total = self.users.get_mut(&entry.user).expect("each entry counts for its user");
         total.accounts -= 1;
         total.bytes -= entry.counted;
+        total.covered -= entry.covered;
         if total.accounts == 0 {
             self.users.remove(&entry.user);
         }
         Some(entry)
     }
 
-    /// Returns the usage without the overdraft or the excess of one oversized reply, which must not
-    /// consume the reserve for small accounts.
-    fn regular_usage(&self) -> usize {
-        let overdrawn = self.overdraft.and_then(|(_, id)| self.entries.get(&id));
-        let oversized = self.largest.saturating_sub(unreserved(self.limit));
-        self.used.saturating_sub(oversized.max(overdrawn.map_or(0, |entry| entry.counted)))
+    /// Returns whether the pool can cover `size` bytes for an account of `user`, in place of the
+    /// `own` bytes that the totals include for that account.
+    ///
+    /// This is the dynamic threshold of shared-memory switches. The account must leave its own size
+    /// free for smaller accounts, up to a quarter of the pool. The user must leave a quarter of its
+    /// total free, so that opening many connections does not displace other users.
+    fn can_cover(&self, user: &Bytes, size: usize, own: usize) -> bool {
+        let of_user = self.users.get(user).map_or(0, |total| total.covered).saturating_sub(own);
+        let kept_free = size.min(self.limit / 4) + (of_user + size) / 4;
+        self.covered - own + size + kept_free <= self.limit
     }
 
-    /// Returns whether an account may take `more` bytes from the reserve.
-    pub(super) fn is_within_share(&self, balance: &Balance, more: usize) -> bool {
-        let Some(entry) = self.entries.get(&balance.id.load(Relaxed)) else { return true };
-        let accounts = self.users.get(&entry.user).map_or(1, |total| total.accounts);
-        let share = unreserved(self.limit) / self.users.len() / accounts;
-        balance.bytes.load(Relaxed) + more <= share && self.regular_usage() + more <= self.limit
+    /// Returns whether the pool would cover an account that grows by `more` bytes.
+    fn fits(&self, balance: &Balance, more: usize) -> bool {
+        let size = balance.bytes.load(Relaxed) + more;
+        self.can_cover(&balance.owner().user, size, balance.covered.load(Relaxed))
     }
 
-    pub(super) fn is_exhausted(&mut self) -> bool {
-        // Memory that is held by requests may be freed only after the postponed read.
-        let is_exhausted =
-            self.regular_usage() > self.limit && self.awaiting_clients > self.limit / 2;
-        self.has_denied_read |= is_exhausted;
-        is_exhausted
+    /// Returns the debt of the account that holds the overdraft.
+    fn overdrawn(&self) -> usize {
+        self.overdraft.and_then(|(_, id)| self.entries.get(&id)).map_or(0, Entry::debt)
     }
 
-    /// Returns whether a client may hold `bytes` of replies although the pool is far overdrawn.
-    pub(super) fn tolerates_reply(&mut self, bytes: usize) -> bool {
-        self.has_denied_read = true;
-        bytes <= self.limit / 4 / (self.entries.len() + 1)
+    /// Returns the usage without the overdraft. A read must not wait for the overdraft, whose
+    /// holder may be a request in the same pipeline.
+    pub(super) fn load(&self) -> usize {
+        self.used - self.overdrawn()
+    }
+
+    /// Returns whether the pool is over its limit, and notes that a read is waiting if so.
+    pub(super) fn postpone_read(&mut self) -> bool {
+        let is_over_limit = self.load() > self.limit;
+        self.has_denied_read |= is_over_limit;
+        is_over_limit
+    }
+
+    /// Returns whether a reply of `bytes` would be covered, or the load is at most `load_max`.
+    pub(super) fn admit_reply(&mut self, balance: &Balance, bytes: usize, load_max: usize) -> bool {
+        let is_admitted = self.load() <= load_max || self.fits(balance, bytes);
+        self.has_denied_read |= !is_admitted;
+        is_admitted
     }
 
     /// Adds `more` bytes to an account, or queues the request and returns its ticket.
@@ -171,8 +201,7 @@ impl State {
         waker: &Waker,
     ) -> Option<Ticket> {
         self.update_entry(balance, |entry| entry.waiting += 1);
-        let is_plentiful = self.queue.is_empty() && self.used + more <= unreserved(self.limit);
-        if is_plentiful || self.is_within_share(balance, more) {
+        if self.fits(balance, more) {
             self.fulfil(balance, more);
             return None;
         }
@@ -193,17 +222,30 @@ impl State {
     /// Fulfils the next requests, as far as they fit or the overdraft is available.
     pub(super) fn grant(&mut self) {
         while let Some((&ticket, next)) = self.order.next(&self.queue) {
-            if self.used + next.more > unreserved(self.limit) {
+            if !self.fits(&next.balance, next.more) {
                 if self.overdraft.is_some() {
                     return;
                 }
                 self.overdraft = Some((ticket, next.balance.id.load(Relaxed)));
             }
-            let request = self.queue.remove(&ticket).expect("the ticket is in the queue");
             self.order.on_grant();
-            self.fulfil(&request.balance, request.more);
-            self.wakers.push(request.waker);
+            self.dequeue(ticket);
         }
+    }
+
+    /// Fulfils the requests that fit behind an older request that does not.
+    fn grant_out_of_order(&mut self) {
+        for ticket in Vec::from_iter(self.queue.keys().copied()) {
+            if self.queue.get(&ticket).is_some_and(|it| self.fits(&it.balance, it.more)) {
+                self.dequeue(ticket);
+            }
+        }
+    }
+
+    fn dequeue(&mut self, ticket: Ticket) {
+        let request = self.queue.remove(&ticket).expect("the ticket was just found in the queue");
+        self.fulfil(&request.balance, request.more);
+        self.wakers.push(request.waker);
     }
 
     /// Returns `None` while a request is queued, and then whether the request overdraws the pool.
@@ -227,12 +269,13 @@ impl State {
 
     /// Ends the overdraft of a charge that has shrunk to `bytes`, unless the charge still needs it.
     pub(super) fn end_overdraft(&mut self, ticket: Ticket, bytes: usize) -> bool {
-        let is_repaid = bytes <= UNREAD_BYTES_FREE || self.used <= unreserved(self.limit);
+        let is_repaid = bytes <= UNREAD_BYTES_FREE || self.overdrawn() == 0;
         self.overdraft.take_if(|(holder, _)| is_repaid && *holder == ticket).is_some()
     }
 
     pub(super) fn is_under_pressure(&self) -> bool {
-        self.used > unreserved(self.limit) || !self.queue.is_empty() || self.has_denied_read
+        let has_debt = self.used > self.covered;
+        has_debt || self.used > self.limit / 2 || !self.queue.is_empty() || self.has_denied_read
     }
 
     /// Finds stalled clients, and evicts some if others need memory. Returns whether further
@@ -240,51 +283,37 @@ impl State {
     pub(super) fn review(&mut self) -> bool {
         self.is_supervised = self.is_under_pressure();
         self.order.on_review(self.is_supervised);
-        self.largest = 0;
         self.evicted_users.clear();
-        self.awaiting_clients = 0;
         for entry in self.entries.values_mut() {
             let transferred = entry.balance.transferred.load(Relaxed);
             let has_progress = transferred.wrapping_sub(entry.transferred) >= PROGRESS_BYTES_MIN;
-            let awaits_client = entry.balance.awaits_client.load(Relaxed);
-            self.awaiting_clients += if awaits_client { entry.counted } else { 0 };
-            if has_progress || !awaits_client || !self.is_supervised {
+            if has_progress || !entry.balance.awaits_client.load(Relaxed) || !self.is_supervised {
                 entry.transferred = transferred;
                 entry.reviews_without_progress = 0;
             } else {
                 entry.reviews_without_progress = entry.reviews_without_progress.saturating_add(1);
             }
-            self.largest = self.largest.max(entry.counted);
         }
-        self.grant_from_reserve();
-        // A client that waits for memory while it reads nothing must not cause its own eviction.
-        let is_kept_waiting =
-            |it: &Entry| it.waiting > 0 && !it.balance.awaits_client.load(Relaxed);
-        let is_needed = std::mem::take(&mut self.has_denied_read)
-            || self.regular_usage() > self.limit
-            || self.entries.values().any(is_kept_waiting);
-        self.evict(is_needed);
+        self.grant_out_of_order();
+        self.evict();
+        self.has_denied_read = false;
         self.is_supervised
     }
 
-    /// Lets small accounts skip the queue if the reserve was full when their requests arrived.
-    fn grant_from_reserve(&mut self) {
-        for (ticket, request) in std::mem::take(&mut self.queue) {
-            if self.is_within_share(&request.balance, request.more) {
-                self.fulfil(&request.balance, request.more);
-                self.wakers.push(request.waker);
-            } else {
-                self.queue.insert(ticket, request);
-            }
-        }
-    }
-
-    /// Evicts a stalled holder of the overdraft if others wait. If memory `is_needed`, also evicts
+    /// Evicts a stalled holder of the overdraft if requests wait. If memory is needed, also evicts
     /// the largest stalled connections of the largest users, until stalled clients hold at most a
     /// quarter of the pool. A client that merely pauses beside a bulk load stays connected.
-    fn evict(&mut self, is_needed: bool) {
-        let is_candidate = |it: &Entry| it.is_stalled() && !it.balance.is_evicted.load(Relaxed);
-        let mut stalled = Vec::from_iter(self.entries.iter().filter(|(_, it)| is_candidate(it)));
+    fn evict(&mut self) {
+        let is_needed = self.has_denied_read || !self.queue.is_empty() || self.load() > self.limit;
+        let blocker = self.overdraft.filter(|_| !self.queue.is_empty()).map(|(_, holder)| holder);
+        let is_stalled = |(id, entry): &(&u64, &Entry)| {
+            if entry.waiting == 0 || blocker == Some(**id) {
+                return entry.has_stalled_for(STALL_REVIEWS);
+            }
+            // Requests get the overdraft in turn, so only a read can need this client's memory.
+            self.has_denied_read && entry.has_stalled_for(WAITING_STALL_REVIEWS)
+        };
+        let mut stalled = Vec::from_iter(self.entries.iter().filter(is_stalled));
         let total: usize = stalled.iter().map(|(_, entry)| entry.counted).sum();
         stalled.retain(|(_, entry)| !entry.balance.is_internal && entry.counted > 0);
         let mut remaining: usize = stalled.iter().map(|(_, entry)| entry.counted).sum();
@@ -294,10 +323,8 @@ impl State {
         let user_bytes = |entry: &Entry| self.users.get(&entry.user).map(|total| total.bytes);
         stalled.sort_by_key(|(_, entry)| (user_bytes(entry), entry.counted));
         for (id, entry) in stalled.into_iter().rev() {
-            let blocks_queue =
-                !self.queue.is_empty() && self.overdraft.is_some_and(|(_, holder)| holder == *id);
             let is_excess = remaining + std::mem::take(&mut internal) > self.limit / 4;
-            if (is_needed && is_excess) || blocks_queue {
+            if (is_needed && is_excess) || blocker == Some(*id) {
                 remaining -= entry.counted;
                 entry.balance.is_evicted.store(true, Relaxed);
                 self.wakers.extend(entry.balance.owner().waker.take());

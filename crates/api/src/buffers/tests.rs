@@ -36,23 +36,37 @@ fn the_pool_is_a_sixth_of_the_memory_limit_within_its_bounds() {
 }
 
 #[test]
-fn only_the_account_above_its_share_is_paused() {
+fn the_margin_grows_with_the_memory_that_the_data_does_not_use() {
     let pool = pool();
-    let large = charge(&pool, "default", 80 * MIB);
-    let mut small = charge(&pool, "default", 0);
-    assert!(grows(&mut small, 5 * MIB) && !small.is_overdrawn());
-    assert!(large.account().must_pause());
-    assert!(!small.account().must_pause());
+    // A node always reports at least an eighth of its memory limit as spare.
+    for (limit, spare, expected) in
+        [(768, 96, 40), (768, 768, 128), (480, 480, 160), (3072, 384, 128)]
+    {
+        pool.set_max_memory(limit << 20);
+        pool.set_spare_memory(spare << 20);
+        assert_eq!(pool.margin(), expected * MIB);
+    }
 }
 
 #[test]
-fn a_user_with_many_connections_cannot_take_the_reserve_of_another_user() {
+fn however_large_the_debt_of_others_a_small_account_neither_waits_nor_is_refused() {
+    let pool = pool();
+    let large = Vec::from_iter((0..40).map(|_| charge(&pool, "default", 25 * MIB)));
+    let mut small = charge(&pool, "default", 0);
+    assert!(small.account().has_space_for(2 * MIB));
+    assert_eq!(small.account().check_reply(2 * MIB), Ok(()));
+    assert!(grows(&mut small, 5 * MIB) && !small.is_overdrawn());
+    assert!(large[39].account().must_pause() && !small.account().must_pause());
+}
+
+#[test]
+fn a_user_with_many_connections_leaves_memory_for_another_user() {
     let pool = pool();
     let mut noisy = Vec::from_iter((0..500).map(|_| charge(&pool, "noisy", 0)));
     let admitted = noisy.iter_mut().map(|it| usize::from(grows(it, MIB))).sum::<usize>();
-    assert_eq!(admitted, 76, "three quarters of the pool, and one overdraft");
-    assert!(grows(&mut charge(&pool, "shop", 0), 10 * MIB));
-    assert_eq!(pool.used_by_user(), BTreeMap::from([(Bytes::from("noisy"), 76 * MIB)]));
+    assert_eq!(admitted, 80, "four fifths of the pool, including the overdraft");
+    assert!(grows(&mut charge(&pool, "shop", 0), 9 * MIB));
+    assert_eq!(pool.used_by_user(), BTreeMap::from([(Bytes::from("noisy"), 80 * MIB)]));
 }
 
 #[test]
@@ -68,51 +82,82 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 
     hung.account().record_transfer(MIB);
     let mut waiting = charge(&pool, "shop", 0);
-    assert!(!grows(&mut waiting, 30 * MIB));
+    assert!(!grows(&mut waiting, 70 * MIB));
     review_for(&pool, 1000);
     assert_eq!(pool.evictions(), 0);
     review_for(&pool, 200);
     assert!(hung.account().is_evicted() && !pausing.account().is_evicted());
     drop(hung);
-    assert!(grows(&mut waiting, 30 * MIB));
+    assert!(grows(&mut waiting, 70 * MIB));
 }
 
 #[test]
-fn hung_readers_are_evicted_together_even_if_they_wait_for_more_memory() {
+fn a_client_that_waits_for_memory_is_evicted_only_for_a_read_and_only_after_ten_seconds() {
     let pool = pool();
-    let mut hung = Vec::from_iter((0..10).map(|_| charge(&pool, "noisy", 9 * MIB)));
-    for charge in &mut hung {
+    let mut holder = charge(&pool, "shop", 0);
+    assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
+    let mut writers = Vec::from_iter((0..4).map(|_| charge(&pool, "noisy", 30 * MIB)));
+    for charge in &mut writers {
         charge.account().set_awaits_client(true);
-        grows(charge, 10 * MIB);
+        assert!(!grows(charge, 70 * MIB));
     }
-    let mut waiting = charge(&pool, "shop", 0);
-    assert!(!grows(&mut waiting, 30 * MIB));
-    review_for(&pool, 1000);
-    assert_eq!(pool.evictions(), 8);
+    review_for(&pool, 9000);
+    assert!(pool.is_exhausted());
+    review_for(&pool, 9000);
+    assert_eq!(pool.evictions(), 0);
+    assert!(pool.is_exhausted());
+    pool.review();
+    assert_eq!(pool.evictions(), 4);
 }
 
 #[test]
-fn large_reads_are_postponed_for_unread_replies_but_not_for_unanswered_requests() {
+fn a_large_read_waits_above_the_limit_and_fails_above_the_ceiling_but_not_for_the_overdraft() {
     let pool = pool();
-    let charges = [(); 3].map(|()| charge(&pool, "default", 40 * MIB));
-    for awaits_client in [false, true] {
-        charges.iter().for_each(|charge| charge.account().set_awaits_client(awaits_client));
-        pool.review();
-        assert_eq!(pool.is_exhausted(), awaits_client);
+    let (reader, mut holder) = (pool.account(), charge(&pool, "default", 0));
+    assert!(grows(&mut holder, 2 * pool.ceiling()));
+    let mut others = charge(&pool, "default", pool.limit());
+    assert!(reader.has_space_for(70 * MIB) && !pool.is_exhausted());
+    others.set(pool.ceiling());
+    assert!(!reader.has_space_for(70 * MIB) && pool.is_exhausted());
+    assert_eq!(reader.check_reply(70 * MIB), Ok(()));
+    others.set(pool.ceiling() + MIB);
+    assert_eq!(reader.check_reply(70 * MIB), Err(Pool::overloaded()));
+}
+
+/// A client of the random test, which sends one request or reads one reply.
+struct Client {
+    charge: Charge,
+    size: usize,
+    is_read: bool,
+    /// The client never reads its reply, or never sends the end of its request.
+    hangs: bool,
+}
+
+impl Client {
+    /// Takes one step, and returns whether the client has finished.
+    fn step(&mut self) -> bool {
+        let account = self.charge.account().clone();
+        if account.is_evicted() {
+            assert!(self.hangs, "a client that makes progress was evicted");
+            return true;
+        }
+        if self.charge.bytes() == self.size {
+            account.set_awaits_client(self.hangs);
+            return !self.hangs;
+        }
+        if !self.is_read {
+            let next = reservation(self.size, self.charge.bytes());
+            grows(&mut self.charge, next);
+        } else if account.has_space_for(self.size) {
+            self.charge.set(self.size);
+        }
+        false
     }
 }
 
 #[test]
-fn far_beyond_the_limit_only_the_reads_of_large_accounts_are_rejected() {
-    let pool = pool();
-    assert_eq!(pool.check_reply(0, 2 * pool.ceiling()), Ok(()), "the protocol reports the size");
-    let large = charge(&pool, "default", pool.ceiling());
-    assert_eq!(pool.check_reply(large.bytes(), MIB), Err(Pool::overloaded()));
-    assert_eq!(pool.check_reply(0, MIB), Ok(()));
-}
-
-#[test]
-fn requests_that_grow_in_random_steps_all_finish_within_one_overdraft() {
+fn random_clients_all_finish_within_the_bound_and_only_hung_clients_are_evicted() {
+    const SIZE_MAX: usize = 40 * MIB;
     for seed in 1..=200_u64 {
         let mut state = seed;
         let mut below = |limit: usize| {
@@ -120,22 +165,31 @@ fn requests_that_grow_in_random_steps_all_finish_within_one_overdraft() {
             usize::try_from(state >> 33).unwrap() % limit
         };
         let pool = pool();
-        let mut requests = Vec::new();
-        for _ in 0..40 {
-            requests.push((charge(&pool, ["a", "b", "c"][below(3)], 0), 1 + below(40 * MIB)));
-        }
-        for _ in 0..100_000 {
-            let at = below(requests.len().max(1));
-            let Some((charge, size)) = requests.get_mut(at) else { break };
-            let next = (charge.bytes() + 4 * MIB).min(*size);
-            let has_left = seed.is_multiple_of(2) && below(100) == 0;
-            if has_left || (grows(charge, next) && next == *size) {
-                requests.swap_remove(at);
+        let mut clients = Vec::from_iter((0..60).map(|_| Client {
+            charge: charge(&pool, ["a", "b", "c"][below(3)], 0),
+            size: 1 + (below(SIZE_MAX) >> below(6)),
+            is_read: below(2) == 0,
+            hangs: below(5) == 0,
+        }));
+        for step in 0.. {
+            assert!(step < 100_000, "seed {seed}: the clients are deadlocked");
+            if clients.iter().all(|client| client.hangs) {
+                break;
             }
-            assert!(pool.used() <= 140 * MIB, "seed {seed}: {} bytes", pool.used());
+            let at = below(clients.len());
+            let has_left = seed.is_multiple_of(2) && below(200) == 0;
+            if has_left || clients[at].step() {
+                clients.swap_remove(at);
+            }
+            if below(20) == 0 {
+                pool.review();
+            }
+            // The covered memory, the debt of reads, the reply that crossed the limit, and the
+            // overdraft.
+            assert!(pool.used() <= 2 * pool.limit() + 2 * SIZE_MAX, "seed {seed}: {}", pool.used());
         }
-        assert!(requests.is_empty(), "seed {seed}: the requests are deadlocked");
-        assert_eq!((pool.used(), pool.review()), (0, false), "seed {seed}");
+        drop(clients);
+        assert_eq!((pool.used(), pool.is_over_limit()), (0, false), "seed {seed}");
     }
 }
 

@@ -117,7 +117,7 @@ pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
         let seen = observer.next().await?;
         if let Some(leader) = seen.leader {
             poll_fn(|cx| wire.poll_ready(cx)).await?;
-            drop(call.peer.await_space(&call.server, leader.value.len()).await);
+            call.peer.await_space(&call.server, leader.value.len()).await;
             call.check(None)?;
             send_leader(call, wire, seen.revision, leader).await?;
         }

@@ -92,8 +92,7 @@ impl<'a> Output<'a> {
 
     fn fits(&self, more: usize) -> bool {
         self.bytes + more <= OUTPUT_BYTES_MAX
-            && (self.when_full == WhenFull::Send
-                || self.account.pool().check_reply(self.bytes, more).is_ok())
+            && (self.when_full == WhenFull::Send || self.account.check_reply(more).is_ok())
     }
 
     fn end_piece(&mut self) {

@@ -136,7 +136,7 @@ async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Probl
     match client.ask(AdminRequest::ReadLog { index }).await? {
         AdminReply::LogEntry { index, term, kind, data } => {
             let line = format!("i {index} t {term} t {kind} d {data}");
-            Ok(answer::text(client.hold(line.into())?))
+            Ok(answer::text(client.hold(line.into())))
         }
         AdminReply::Refused(reason) => {
             let detail = format!("{reason}. GET /v1/node shows the range of indexes in the log.");

@@ -56,14 +56,12 @@ fn a_body_waits_for_memory_without_a_timeout_while_small_requests_pass() {
 }
 
 #[test]
-fn an_overdrawn_pool_refuses_only_large_reads() {
+fn above_the_ceiling_only_a_response_that_is_much_larger_than_its_reply_is_refused() {
     let (mut world, pool, _) = small_world();
-    let mut others = pool.account().charge(pool.ceiling() - 2 * POOL_BYTES);
+    let _others = pool.account().charge(2 * pool.ceiling());
     assert_eq!(world.get("GET /v1/kv/large").status, 200);
     // JSON needs six bytes for each zero byte.
     world.get("GET /key/large").problem(503, "overloaded");
-    others.set(pool.ceiling());
-    world.get("GET /v1/kv/large").problem(503, "overloaded");
     assert_eq!(world.get("GET /v1/kv/small").status, 200);
     let echoed = format!(r#"{{"value":"{}"}}"#, "v".repeat(POOL_BYTES));
     assert!(world.post("POST /keys/k", &echoed).exact() == (200, &*echoed));

@@ -13,7 +13,7 @@ fn a_store_sets_reads_and_deletes() {
     assert_eq!(world.get("GET /store1/key/k").exact(), (200, r#"{"key":"k","val":"v"}"#));
     assert_eq!(world.get("DELETE /store1/key/k").exact(), (200, ""));
     assert_eq!(world.get("GET /store1/key/k").exact(), (200, r#"{"key":"k","val":""}"#));
-    assert_eq!(world.node.calls, ["SET k v", "GET k", "DEL k", "GET k"]);
+    assert_eq!(world.node.calls, ["SET k v", "KV.GET k", "DEL k", "KV.GET k"]);
 }
 
 #[test]

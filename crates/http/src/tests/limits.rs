@@ -212,7 +212,7 @@ fn the_reference_states_the_limits_in_force() {
         format!("| a value | {} |", mebibytes(limits::VALUE_BYTES_MAX)),
         format!("| a JSON body | {} |", mebibytes(limits::COMMAND_BYTES_MAX)),
         format!("| the request line and headers | {} KiB", limits::HTTP_HEADER_BYTES_MAX / 1024),
-        format!("all connections | {} ", mebibytes(limits::UNREAD_BYTES_MAX)),
+        format!("whose ceiling is {} ", mebibytes(limits::UNREAD_BYTES_MAX)),
     ] {
         assert!(crate::index::REFERENCE.contains(&row), "{row}");
     }

@@ -91,7 +91,7 @@ pub(super) async fn read(Through(client): Through, request: Request) -> Result<R
     let mut response = match condition::freshness(&head.headers, tag)? {
         Freshness::Failed => return Err(condition::failed(Some(tag))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::value(&head.headers, client.hold(kv.value)?),
+        Freshness::Send => answer::value(&head.headers, client.hold(kv.value)),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(tag));

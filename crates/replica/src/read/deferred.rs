@@ -8,7 +8,8 @@
 //!
 //! A long read keeps the view of its first attempt, so it never sees newer data than later, faster
 //! reads of the same session. Long reads produce large replies, so they run one at a time, and a
-//! client must consume one reply before its next reply is built.
+//! client must consume one reply before its next reply is built. Any other read without scripts
+//! joins their queue if its reply does not fit into the buffer pool.
 //!
 //! A job is cancelled within one tick after it times out or all its sessions have closed.
 
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_api::buffers::{Account, Charge};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, Planted};
@@ -31,7 +33,7 @@ use crate::local::Local;
 use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, Reads};
 use crate::scripts::reads::{ReadState, ScriptRead};
-use crate::session::{Stopwatch, Waiter, bytes_of};
+use crate::session::{Stopwatch, WEIGHED_BYTES_MIN, Waiter, bytes_of};
 use crate::write::placed::PlacedView;
 
 /// Reads that one job answers.
@@ -57,6 +59,8 @@ struct Done {
     /// The memory of its answer. It is computed on the lane, because that takes long for large
     /// answers.
     weight: usize,
+    /// Counts a large answer until the event loop has received it.
+    charge: Option<Charge>,
     /// The offset at which its part ends.
     end: usize,
     /// How long it has run, if that is long.
@@ -209,12 +213,13 @@ impl DeferredReads {
         let patience = if is_cold { on.settings.patience } else { on.wait_max() };
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
+        let accounts = Vec::from_iter(batch.waiters.iter().map(Waiter::account));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
         let budget = budget.cancelled_by(Arc::clone(&cancelled));
         self.running.insert(number, Running { batch, now_ms, patience, killed, cancelled });
         let clock = Arc::clone(&on.env.clock);
         on.jobs.run(lane, move || {
-            Job::Read(number, answer(view, route, &bytes, now_ms, &budget, &*clock))
+            Job::Read(number, answer(view, route, (&bytes, accounts), now_ms, &budget, &*clock))
         });
     }
 
@@ -233,7 +238,7 @@ impl DeferredReads {
         let patience = on.wait_max();
         while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
             let reason = "this read timed out in the queue for very large reads, which run one \
-                at a time; retry later";
+                at a time and wait for memory; retry later";
             on.free(Box::new(read.view));
             on.answer_all(read.batch.waiters, &Error::Overloaded { reason: reason.into() });
         }
@@ -266,7 +271,9 @@ impl Reads {
             return self.deferred.start_long(on);
         };
         let mut start = 0;
-        for (waiter, Done { outcome, weight, end, took }) in batch.waiters.into_iter().zip(reads) {
+        for (waiter, done) in batch.waiters.into_iter().zip(reads) {
+            let Done { outcome, weight, charge, end, took } = done;
+            drop(charge);
             if let Some(took) = took {
                 waiter.executed(took);
             }
@@ -310,11 +317,11 @@ fn takes_too_long() -> Error {
     Error::not_applied("this read takes too long; ask for less data per request")
 }
 
-/// On a lane: answers the reads in `bytes`, as far as `budget` allows.
+/// On a lane: answers the reads in `bytes`, as far as `budget` and their `accounts` allow.
 fn answer(
     view: SharedView,
     mut route: Route,
-    bytes: &[u8],
+    (bytes, accounts): (&[u8], Vec<Option<Account>>),
     now_ms: u64,
     budget: &Budget,
     clock: &dyn Clock,
@@ -323,6 +330,7 @@ fn answer(
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
     let mut stopwatch = Stopwatch::start(clock);
+    let mut accounts = accounts.into_iter();
     // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
         // Past the limit, use a small budget: large reads are deferred to another lane, and short
@@ -337,13 +345,23 @@ fn answer(
         } else {
             outcome_of(&part, budget, |one| read(one.db, one.spec, parts.args(one)))
         };
-        let (weight, outcome) = match outcome {
+        let (weight, mut outcome) = match outcome {
             Err(EngineError::Deferred(_)) => (0, None),
             Ok(Read::Reply(reply)) => (bytes_of(&reply), Some(Read::Reply(reply))),
             outcome => (0, Some(outcome?)),
         };
-        returned += weight;
-        reads.push(Done { outcome, weight, end: parts.position(), took: stopwatch.lap() });
+        let mut charge = None;
+        match accounts.next().flatten().filter(|_| weight >= WEIGHED_BYTES_MIN) {
+            Some(account) if matches!(route, Route::Short(_)) && !account.has_space_for(weight) => {
+                outcome = None;
+            }
+            Some(account) => charge = Some(account.charge(weight)),
+            None => {}
+        }
+        if outcome.is_some() {
+            returned += weight;
+        }
+        reads.push(Done { outcome, weight, charge, end: parts.position(), took: stopwatch.lap() });
     }
     drop(frozen);
     if matches!(route, Route::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {

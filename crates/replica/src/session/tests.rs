@@ -2,7 +2,7 @@
 
 use super::*;
 use quorate_api::Reply;
-use quorate_api::limits::{BUFFER_POOL_BYTES_MIN, UNREAD_BYTES_MAX};
+use quorate_api::limits::BUFFER_POOL_BYTES_MIN;
 use std::task::Waker;
 
 const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
@@ -66,7 +66,7 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let pipelines = [(); 2].map(|()| Pipeline::weighing(pool.clone(), Owned::All));
     // Shared, so that the test itself costs little.
-    let value = bytes::Bytes::from(vec![0; UNREAD_BYTES_MAX / 3 - 1024]);
+    let value = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let reply = || {
         let pair = (Reply::bulk(b"field"), Reply::Bulk(value.clone()));
         Ok(Reply::Array(vec![Reply::Map(vec![pair])]))
@@ -107,10 +107,22 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 }
 
 #[test]
+fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let _others = pool.account().charge(2 * pool.limit());
+    let read = go(&Pipeline::weighing(pool.clone(), Owned::Remade), READ);
+    let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
+    let stored = copy(pool.limit());
+    assert!(read.lacks_space_for(&stored) && read.is_behind());
+    assert!(!read.lacks_space_for(&stored.clone()) && !read.lacks_space_for(&copy(2 << 20)));
+}
+
+#[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let pipeline = Pipeline::weighing(pool.clone(), Owned::Remade);
-    let value = || Ok(Reply::Bulk(vec![0; UNREAD_BYTES_MAX / 3].into()));
+    let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
+    let value = || Ok(Reply::Bulk(stored.clone()));
     drop(go(&pipeline, READ).answer(value(), 1));
     assert_eq!(pool.used(), 0, "the engine has it, too");
     pipeline.remakes();

@@ -4,6 +4,7 @@
 use std::task::{Context, Poll, ready};
 
 use quorate_api::buffers::{Pool, reservation};
+use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
 use super::{Budget, Connection, TURN_BYTES_MAX};
 
@@ -11,8 +12,15 @@ use super::{Budget, Connection, TURN_BYTES_MAX};
 /// and an element must not be popped for a client that has gone. With more input, the command
 /// returns as if it had timed out.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The maximum input of a client that has used up its memory for replies and reads nothing.
-const UNEXECUTED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The state of a connection whose client may write a whole pipeline before it reads.
+#[derive(Default)]
+pub(super) struct ReadAhead {
+    /// The number of bytes received since the output was last empty.
+    pub(super) received: usize,
+    /// The connection has used up the pool's margin, and can receive nothing more.
+    pub(super) is_full: bool,
+}
 
 impl Connection {
     /// Makes space for the next read. Returns false if the connection must not read now.
@@ -27,12 +35,34 @@ impl Connection {
             }
             may_wait
         } else if self.session.replies.must_read_ahead() {
-            self.reserve_ahead(cx, UNEXECUTED_BYTES_MAX)
+            self.prepare_read_ahead(cx)
         } else {
             // A large buffer would otherwise be refilled with later commands, and never be freed.
             self.input.shrink(self.needed);
             self.reserve(cx, reservation(self.needed, self.input.unread().len()))
         }
+    }
+
+    /// Continues with a client that reads nothing until it has written everything. The node must
+    /// buffer either the client's commands or their replies, and chooses the smaller: it executes
+    /// commands as long as the unsent replies are smaller than the input. A bulk load therefore
+    /// costs only its short replies, and a pipeline of reads only about twice its commands.
+    #[cold]
+    fn prepare_read_ahead(&mut self, cx: &mut Context<'_>) -> bool {
+        let replies = &mut self.session.replies;
+        let (unsent, margin) = (replies.unsent_bytes(), replies.buffers.margin_left());
+        if unsent < self.read_ahead.received && margin > 0 {
+            self.read_ahead.is_full = false;
+            if replies.buffers.poll_reserve_output(cx, unsent + OUTPUT_BYTES_PAUSE).is_ready() {
+                self.server.env.tasks.wake_later(cx.waker());
+            }
+            return false;
+        }
+        // Stop short of the capacity, because reading into a nearly full buffer enlarges it.
+        let bytes_max = (self.input.size_for(0) + margin).saturating_sub(UNREAD_BYTES_FREE);
+        let needed = self.input.size_ahead(bytes_max.max(OUTPUT_BYTES_PAUSE));
+        self.read_ahead.is_full = needed.is_none();
+        needed.is_some_and(|needed| self.reserve(cx, needed))
     }
 
     fn reserve_ahead(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> bool {
@@ -57,10 +87,6 @@ impl Connection {
             let bytes = self.input.size_for(self.needed) + self.session.transaction_bytes;
             self.session.replies.buffers.end_turn(bytes);
         }
-    }
-
-    pub(super) fn is_read_ahead_full(&self) -> bool {
-        self.input.size_ahead(UNEXECUTED_BYTES_MAX).is_none()
     }
 
     /// Ends the deadlock with a client that writes more than can be buffered before it reads. The
@@ -89,9 +115,11 @@ impl Connection {
         account.record_transfer(written + TURN_BYTES_MAX - budget.bytes);
         let awaits_input = self.is_starved && self.session.is_ready() && replies.all_answered();
         let awaits_input = awaits_input && !replies.buffers.is_waiting();
-        account.set_awaits_client(
-            replies.unsent_bytes() > 0 || awaits_input || self.session.waits_for_element(),
-        );
+        // A loader with unread replies cannot continue either while its writes wait for their turn.
+        let awaits_node = !replies.all_answered() && !replies.is_output_full();
+        let awaits_reading = replies.unsent_bytes() > 0 && !awaits_node;
+        account
+            .set_awaits_client(awaits_reading || awaits_input || self.session.waits_for_element());
         ready!(account.poll_evicted(cx));
         tracing::warn!(
             addr = %self.session.profile.addr,

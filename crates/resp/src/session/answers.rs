@@ -262,7 +262,8 @@ impl Session {
             _ => 0,
         };
         if bytes > UNREAD_BYTES_FREE {
-            if let Some(refusal) = self.no_memory(bytes, due) {
+            if bytes > OUTPUT_BYTES_MAX {
+                let refusal = self.too_large(due);
                 self.server.free(Box::new(answer));
                 self.count(of, &refusal);
                 return self.replies.put(&refusal);
@@ -277,24 +278,16 @@ impl Session {
         self.replies.put(&answer);
     }
 
-    /// The error that replaces a large reply if there is no memory for it.
-    fn no_memory(&mut self, bytes: usize, due: Due) -> Option<Answer> {
-        if bytes > OUTPUT_BYTES_MAX {
-            let text = format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes");
-            return Some(match due {
-                Due::Read | Due::List => {
-                    Ok(Reply::err(format!("{text}; request less data at a time")))
-                }
-                // The write has taken effect, so the error must not say that nothing was changed.
-                Due::Write => {
-                    self.ending = true;
-                    Err(Error::unknown(format!("{text}; closing")))
-                }
-            });
+    /// Returns the error that replaces a reply above [`OUTPUT_BYTES_MAX`].
+    fn too_large(&mut self, due: Due) -> Answer {
+        let text = format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes");
+        match due {
+            Due::Read | Due::List => Ok(Reply::err(format!("{text}; request less data at a time"))),
+            // The write has taken effect, so the error must not say that nothing was changed.
+            Due::Write => {
+                self.ending = true;
+                Err(Error::unknown(format!("{text}; closing")))
+            }
         }
-        if !due.is_read() {
-            return None;
-        }
-        self.replies.check_memory(bytes).err().map(Err)
     }
 }

@@ -87,7 +87,7 @@ fn a_client_that_writes_without_end_and_never_reads_is_closed() {
         if world.push(link, &input) == 0 {
             world.advance_ms(UNREAD_PAUSE_MS_MAX);
         }
-        assert!(pool.used() <= POOL_BYTES + 70 * MB, "{} bytes", pool.used());
+        assert!(pool.used() <= pool.ceiling() + 2 * MB, "{} bytes", pool.used());
         assert!(world.clock_ms() < 3 * UNREAD_STALL_MS_MAX, "the connection stays open");
     }
 }
@@ -96,9 +96,9 @@ fn a_client_that_writes_without_end_and_never_reads_is_closed() {
 fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_is_needed() {
     let (mut world, pool) = world();
     let (hung, other) = (world.connect(), world.connect());
-    world.push(hung, &b"GET big\r\n".repeat(300));
+    world.push(hung, format!("MGET{}\r\n", " big".repeat(8)).as_bytes());
     review_for_two_seconds(&mut world, &pool);
-    assert!(pool.is_tight() && pool.used() <= POOL_BYTES, "{} bytes", pool.used());
+    assert!((MB..POOL_BYTES).contains(&pool.used()), "{} bytes", pool.used());
     assert_eq!(world.send(other, b"GET big\r\n").len(), REPLY_BYTES);
     assert_eq!(world.send(other, &set(MB)), b"+OK\r\n");
     assert_eq!(world.send(other, b"GETDEL k\r\n").len(), REPLY_BYTES);
@@ -119,16 +119,125 @@ fn a_hung_reader_causes_no_error_for_others_and_is_closed_only_when_its_memory_i
 }
 
 #[test]
-fn far_beyond_the_pool_large_reads_fail_but_writes_and_small_reads_are_answered() {
+fn far_beyond_the_pool_a_reply_that_the_node_has_admitted_is_still_sent() {
     let (mut world, pool) = world();
-    let get = format!("MGET{}\r\n", " big".repeat(50));
-    for _ in 0..pool.ceiling() / (50 * MB) {
+    world.fake.put(b"k", Bytes::from(vec![b'v'; 30 * MB]));
+    while pool.used() <= pool.ceiling() {
         let link = world.connect();
-        world.push(link, get.as_bytes());
+        world.push(link, b"GET k\r\n");
     }
     let link = world.connect();
-    assert!(world.send(link, get.as_bytes()).starts_with(b"-OVERLOADED nothing was changed"));
-    world.fake.put(b"k", Bytes::from(vec![b'v'; 30 * MB]));
-    assert!(world.send(link, b"GETDEL k\r\n").starts_with(b"$30000000\r\n"));
+    assert!(world.send(link, b"GET k\r\n").starts_with(b"$30000000\r\n"));
     assert_eq!(world.send(link, b"GET big\r\n").len(), REPLY_BYTES);
+}
+
+/// A client of the random test.
+struct Client {
+    link: usize,
+    requests: Vec<u8>,
+    sent: usize,
+    /// The size of the replies that the client has yet to read.
+    unread: usize,
+    /// The client reads only after its last request, as redis-py does.
+    writes_first: bool,
+}
+
+impl Client {
+    fn draw(link: usize, below: &mut impl FnMut(usize) -> usize) -> Self {
+        let value = vec![b'x'; [2_000, 100_000, 2 * MB][below(3)]];
+        let echo_bytes = format!("${}\r\n\r\n", value.len()).len() + value.len();
+        let commands = [
+            (encode(&[b"SET", b"k", &value]), "+OK\r\n".len()),
+            (encode(&[b"ECHO", &value]), echo_bytes),
+            (encode(&[b"GET", b"big"]), REPLY_BYTES),
+        ];
+        let (kinds, bytes) = (1 + below(commands.len()), below(POOL_BYTES * 3 / 2));
+        let (mut requests, mut unread) = (Vec::new(), 0);
+        while requests.len() + unread < bytes {
+            let (request, reply_bytes) = &commands[below(kinds)];
+            requests.extend_from_slice(request);
+            unread += reply_bytes;
+        }
+        Self { link, requests, sent: 0, unread, writes_first: below(3) > 0 }
+    }
+
+    /// Sends and reads up to a megabyte.
+    fn step(&mut self, world: &mut World) {
+        let end = self.requests.len().min(self.sent + MB);
+        self.sent += world.push(self.link, &self.requests[self.sent..end]);
+        if self.sent == self.requests.len() || !self.writes_first {
+            for _ in 0..16 {
+                self.unread -= world.receive_some(self.link, MB / 16).len();
+            }
+        }
+    }
+}
+
+#[test]
+fn random_pipelines_complete_within_the_bound_beside_hung_readers_and_a_stalling_node() {
+    for seed in 1..=30_u64 {
+        let mut state = seed;
+        let mut below = |limit: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            usize::try_from(state >> 33).unwrap() % limit
+        };
+        let (mut world, pool) = world();
+        let hung = Vec::from_iter((0..below(4)).map(|_| world.connect()));
+        for link in &hung {
+            world.push(*link, &b"GET big\r\n".repeat(20_000));
+        }
+        let mut clients =
+            Vec::from_iter((0..2 + below(8)).map(|_| Client::draw(world.connect(), &mut below)));
+        let mut stall_rounds = 0;
+        while !clients.is_empty() {
+            if stall_rounds == 0 && below(50) == 0 {
+                stall_rounds = 1 + below(30);
+                world.fake.hold();
+            }
+            for client in &mut clients {
+                client.step(&mut world);
+                assert!(!world.is_closed(client.link), "seed {seed}: a client was closed");
+                assert!(pool.used() <= pool.ceiling(), "seed {seed}: {} bytes", pool.used());
+            }
+            clients.retain(|client| client.unread > 0);
+            if stall_rounds == 1 {
+                world.release(usize::MAX);
+            }
+            stall_rounds = stall_rounds.saturating_sub(1);
+            pool.review();
+            world.advance_ms(100);
+            assert!(world.clock_ms() < 300_000, "seed {seed}: the clients are deadlocked");
+        }
+        world.release(usize::MAX);
+        hung.into_iter().for_each(|link| world.hang_up(link));
+        assert_eq!(pool.used(), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn loaders_that_read_last_cost_only_their_replies_and_outlast_a_stalled_node() {
+    const COMMANDS: usize = 300_000;
+    let (mut world, pool) = world();
+    let input = set(100).repeat(COMMANDS);
+    let mut links = Vec::from_iter((0..4).map(|_| (world.connect(), 0)));
+    for round in 0.. {
+        assert!(round < 1000, "the connections are deadlocked: {links:?}");
+        match round {
+            15 => world.fake.hold(),
+            45 => world.release(usize::MAX),
+            _ => {}
+        }
+        for (link, sent) in &mut links {
+            *sent += world.push(*link, &input[*sent..input.len().min(*sent + MB)]);
+        }
+        pool.review();
+        world.advance_ms(100);
+        assert!(pool.used() <= POOL_BYTES + 2 * MB, "{} bytes", pool.used());
+        if links.iter().all(|(_, sent)| *sent == input.len()) {
+            break;
+        }
+    }
+    for (link, _) in links {
+        assert!(world.receive(link) == b"+OK\r\n".repeat(COMMANDS));
+    }
 }

@@ -222,7 +222,7 @@ impl Exchange {
             return Ok(());
         }
         // All sessions share one account, so they must also share that account's allowance.
-        self.unread_bytes.pool().check_reply(self.unread_bytes.bytes(), bytes)
+        self.unread_bytes.check_reply(bytes)
     }
 
     /// Runs `change` on the locked state, releases the lock, and then wakes the waker that `change`

@@ -304,7 +304,6 @@ impl Relay {
             if let Some(Some(client)) = self.clients.get_mut(index) {
                 client.collect_responses(
                     &*self.member,
-                    &self.exchange,
                     unread_max,
                     self.sent_pops.as_mut(),
                     &mut self.events,
@@ -524,7 +523,6 @@ impl Client {
     fn collect_responses(
         &mut self,
         member: &dyn Group,
-        exchange: &Exchange,
         unread_max: usize,
         mut sent_pops: Option<&mut SentPops>,
         events: &mut Vec<(SessionId, Event)>,
@@ -548,10 +546,7 @@ impl Client {
                     sent_pops.confirm(previous);
                 }
             }
-            events.push((
-                self.id,
-                Event::Answer(self.build_response(answer, is_write, member, exchange)),
-            ));
+            events.push((self.id, Event::Answer(self.build_response(answer, is_write, member))));
         }
     }
 
@@ -595,17 +590,10 @@ impl Client {
         }
     }
 
-    /// Wraps `answer` in a response, and reserves memory for it if it is large. At the memory
-    /// limit, the response to a read is replaced with an error. The response to a write is always
-    /// delivered, because the write has already taken effect.
+    /// Wraps `answer` in a response, and reserves memory for it if it is large. The member has
+    /// already admitted the answer to the node's buffer pool.
     #[inline]
-    fn build_response(
-        &self,
-        answer: Answer,
-        is_write: bool,
-        member: &dyn Group,
-        exchange: &Exchange,
-    ) -> Response {
+    fn build_response(&self, answer: Answer, is_write: bool, member: &dyn Group) -> Response {
         // The member stopped because its shard moved away, for example while this node was stalled.
         // The node itself keeps running, so let the router retry on another member.
         if matches!(answer, Err(Error::Stopped { .. })) && member.was_removed() {
@@ -615,10 +603,6 @@ impl Client {
         let bytes = answer.as_ref().map_or(0, bytes_of);
         if bytes < LARGE_RESPONSE_BYTES {
             return Response { answer, execution_time, reservation: None };
-        }
-        if !is_write && let Err(error) = exchange.check_space(bytes) {
-            member.free(Box::new(answer));
-            return Response { answer: Err(error), execution_time, reservation: None };
         }
         let mut reservation = self.signal.reserve(bytes);
         reservation.is_read = !is_write;

@@ -39,7 +39,7 @@ fn answers_that_a_client_does_not_take_stay_with_the_member() {
 }
 
 #[test]
-fn beyond_the_limit_on_untaken_answers_a_read_is_refused_but_no_write() {
+fn untaken_answers_of_other_clients_cause_no_error_for_an_answer_of_a_local_member() {
     let mut world = World::new(1, 3);
     let mut client = world.open();
     client.session.submit(call(&format!("SET k {}", "v".repeat(8 * MIB))).as_call());
@@ -50,7 +50,7 @@ fn beyond_the_limit_on_untaken_answers_a_read_is_refused_but_no_write() {
     client.session.submit(call("GET k").as_call());
     client.session.submit(call("GETSET k small").as_call());
     let answers = world.answers(&mut client);
-    assert!(matches!(answers[..], [Err(Error::Overloaded { .. }), Ok(Reply::Bulk(_))]));
+    assert!(matches!(answers[..], [Ok(Reply::Bulk(_)), Ok(Reply::Bulk(_))]));
 }
 
 #[test]

@@ -426,7 +426,7 @@ fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
     assert_eq!((unread(&link), signal.has_space(1)), ([0, 0], true));
     assert_eq!(link.relay.lock().woken, [ID.index]);
 
-    let _others = link.router.unread_bytes.charge(link.router.unread_bytes.pool().ceiling());
+    let _others = link.router.unread_bytes.charge(2 * link.router.unread_bytes.pool().ceiling());
     let mut reservation = signal.reserve(70_000);
     reservation.is_read = true;
     let huge = Response {
