@@ -19,6 +19,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use crate::Error;
+use crate::buffers::{Charge, Consumer, Pool};
 
 /// The default maximum number of tracked keys per node (`tracking-table-max-keys`).
 pub const TRACKED_KEYS_DEFAULT: usize = 1_000_000;
@@ -84,6 +85,7 @@ pub struct Invalidations {
     state: RefCell<State>,
     /// The bytes that wait for all connections.
     total: Rc<Cell<usize>>,
+    charge: RefCell<Charge>,
 }
 
 #[derive(Debug, Default)]
@@ -101,10 +103,12 @@ struct State {
 }
 
 impl Invalidations {
-    /// Creates an empty queue whose size is accounted in the node-wide counter `total`.
+    /// Creates an empty queue whose size is accounted in the node-wide counter `total`, and
+    /// in `pool`.
     #[must_use]
-    pub fn new(total: Rc<Cell<usize>>) -> Self {
-        Self { state: RefCell::default(), total }
+    pub fn new(total: Rc<Cell<usize>>, pool: &Pool) -> Self {
+        let charge = RefCell::new(pool.account_of(Consumer::Invalidations).charge(0));
+        Self { state: RefCell::default(), total, charge }
     }
 
     /// Call this when a read whose reply may be cached is submitted.
@@ -122,13 +126,17 @@ impl Invalidations {
         let state = &mut *self.state.borrow_mut();
         let others = self.total.get() - state.bytes;
         let bytes = state.bytes + invalidation.weight();
-        let is_crowded = bytes > FREE_BYTES && others + bytes > INVALIDATIONS_BYTES_MAX;
+        let mut charge = self.charge.borrow_mut();
+        let is_crowded = bytes > FREE_BYTES
+            && (others + bytes > INVALIDATIONS_BYTES_MAX
+                || charge.account().check_reply(invalidation.weight()).is_err());
         if invalidation == Invalidation::All || bytes > INVALIDATION_BYTES_MAX || is_crowded {
             invalidation = Invalidation::All;
             (state.waiting, state.bytes, state.is_urgent) = (VecDeque::new(), 0, true);
         }
         state.bytes += invalidation.weight();
         self.total.set(others + state.bytes);
+        charge.set(state.bytes);
         state.waiting.push_back((state.reads_begun, invalidation));
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -147,6 +155,7 @@ impl Invalidations {
         };
         state.bytes -= next.weight();
         self.total.set(self.total.get() - next.weight());
+        self.charge.borrow_mut().set(state.bytes);
         if state.waiting.is_empty() {
             state.waiting.shrink_to(FREE_BYTES / size_of::<(u64, Invalidation)>());
         }

@@ -480,7 +480,7 @@ fn assemble(
     }
     let recovered = recovered.groups.get(&GROUP);
     let doubt = recovered.and_then(|group| group.doubt);
-    let (mailbox, channels) = (Mailbox::default(), Hub::default());
+    let (mailbox, channels) = (Mailbox::default(), Hub::new(&config.buffers));
     let log = Rc::new(RefCell::new(log));
     let start = Start {
         id: GROUP,

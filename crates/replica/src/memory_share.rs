@@ -71,8 +71,6 @@ pub struct Neighbours {
     memory: SharedScale,
     /// Logs, snapshots and the files of the engines.
     files: SharedScale,
-    /// Blocked commands.
-    pub(crate) blocked: SharedScale,
     /// The commands that are to be staged.
     pub(crate) staged: Line,
 }

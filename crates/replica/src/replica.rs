@@ -209,7 +209,7 @@ impl Replica {
             apply_queue: ApplyQueue::new(local.settings.share),
             scripts: Scripts::default(),
             staging: Staging::default(),
-            tickets: Tickets::default(),
+            tickets: Tickets::new(&local.settings.buffers),
             cleanup: CleanupPace::new(local.keyspace().may_be_cold()),
             freeing: Allowance::for_freeing(),
             defragmentation: Defragmentation::default(),

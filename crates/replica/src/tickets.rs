@@ -33,6 +33,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use quorate_api::Answer;
+use quorate_api::buffers::{Consumer, Pool};
 use quorate_consensus::{Body, Committed, Index, NodeId};
 
 use self::clients::Clients;
@@ -55,6 +56,13 @@ pub(crate) struct Tickets {
 }
 
 impl Tickets {
+    /// Creates the state of a replica whose blocked commands count in `pool`.
+    pub(crate) fn new(pool: &Pool) -> Self {
+        let mut tickets = Self::default();
+        tickets.clients.account = pool.account_of(Consumer::BlockedCommands);
+        tickets
+    }
+
     /// A member says something about tickets.
     pub(crate) fn hear(&mut self, on: &mut Local, from: NodeId, message: TicketMessage) {
         match message {

@@ -115,7 +115,7 @@ pub struct Server {
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: Atomic<usize>,
     /// Bytes of the invalidations that wait for all connections.
-    pub(crate) invalidation_bytes: Rc<Cell<usize>>,
+    invalidation_bytes: Rc<Cell<usize>>,
     /// The invalidations that other connections have redirected, by the ID of the recipient.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
     pub(crate) pause: Cell<Option<Pause>>,
@@ -262,6 +262,11 @@ impl Server {
         for profile in self.shared.registry.all() {
             profile.dismiss();
         }
+    }
+
+    /// Creates a connection's queue of invalidations.
+    pub(crate) fn new_invalidations(&self) -> Rc<Invalidations> {
+        Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), &self.shared.pool))
     }
 
     /// What HELLO and INFO call the mode.

@@ -238,7 +238,7 @@ impl Session {
 
     /// Queues an invalidation for the connection `target`.
     fn redirect(&self, invalidation: Invalidation, target: &Profile) {
-        let new = || Rc::new(Invalidations::new(Rc::clone(&self.server.invalidation_bytes)));
+        let new = || self.server.new_invalidations();
         self.server.redirected.borrow_mut().entry(target.id).or_insert_with(new).push(invalidation);
         target.wake();
     }

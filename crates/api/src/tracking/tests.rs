@@ -12,7 +12,7 @@ fn taken(queue: &Invalidations) -> Vec<Invalidation> {
 
 #[test]
 fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
-    let queue = Invalidations::new(Rc::default());
+    let queue = Invalidations::new(Rc::default(), &Pool::default());
     queue.push(key(b"a"));
     queue.begin_read();
     queue.push(key(b"b"));
@@ -24,7 +24,7 @@ fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
 
 #[test]
 fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_under_way() {
-    let queue = Invalidations::new(Rc::default());
+    let queue = Invalidations::new(Rc::default(), &Pool::default());
     queue.push(Invalidation::All);
     assert_eq!(taken(&queue), [Invalidation::All]);
     queue.begin_read();
@@ -39,7 +39,7 @@ fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_under_way()
 fn too_many_invalidations_become_one_of_everything() {
     let (total, long) = (Rc::new(Cell::new(0)), key(&vec![0; 60_000]));
     let fill = |count| {
-        let queue = Invalidations::new(Rc::clone(&total));
+        let queue = Invalidations::new(Rc::clone(&total), &Pool::default());
         (0..count).for_each(|_| queue.push(long.clone()));
         queue
     };
@@ -54,8 +54,19 @@ fn too_many_invalidations_become_one_of_everything() {
 }
 
 #[test]
+fn invalidations_count_in_the_buffer_pool_and_stay_below_its_ceiling() {
+    let (pool, long) = (Pool::with_limit(1 << 20), key(&vec![0; 1 << 20]));
+    let queue = Invalidations::new(Rc::default(), &pool);
+    queue.push(long.clone());
+    assert_eq!(pool.used(), long.weight());
+    let others = pool.account().charge(pool.ceiling());
+    queue.push(long);
+    assert_eq!((taken(&queue), pool.used()), (vec![Invalidation::All], others.bytes()));
+}
+
+#[test]
 fn a_read_that_delays_an_invalidation_for_a_whole_period_invalidates_the_entire_cache() {
-    let queue = Invalidations::new(Rc::default());
+    let queue = Invalidations::new(Rc::default(), &Pool::default());
     let key = Invalidation::from_iter([Bytes::from_static(b"k")]);
     let after_period = || {
         queue.limit_delay();

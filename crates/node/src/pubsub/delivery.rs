@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
+use quorate_api::buffers::Charge;
 use quorate_api::channels::{Inquiry, Told};
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_api::{Delivery, Error, Message, Topic, TopicKind};
@@ -84,21 +85,10 @@ struct Publication {
 /// A queue of undelivered messages. Local and remote messages have separate queues.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    publications: VecDeque<Publication>,
+    publications: VecDeque<(Publication, Charge)>,
     bytes: usize,
     /// The work spent on this queue's messages since the last event loop iteration.
     pub(super) steps: usize,
-}
-
-impl Queue {
-    fn has_space(&self, message: &Message) -> bool {
-        self.bytes == 0 || self.bytes + message.weight() <= MESSAGE_BYTES_MAX
-    }
-
-    fn push(&mut self, publication: Publication) {
-        self.bytes += publication.message.weight();
-        self.publications.push_back(publication);
-    }
 }
 
 /// Runs `search` on the current thread and adds its cost to `steps`. Returns `None` if the search
@@ -120,6 +110,20 @@ impl State {
             Origin::Local => &mut self.published,
             Origin::Remote => &mut self.arrived,
         }
+    }
+
+    /// Returns whether the queue of `origin` and the buffer pool have space for `message`.
+    fn has_space(&mut self, origin: Origin, message: &Message) -> bool {
+        let (queued, added) = (self.queue(origin).bytes, message.weight());
+        queued == 0
+            || (queued + added <= MESSAGE_BYTES_MAX && self.queued.check_reply(added).is_ok())
+    }
+
+    fn push(&mut self, publication: Publication) {
+        let charge = self.queued.charge(publication.message.weight());
+        let queue = self.queue(publication.origin);
+        queue.bytes += charge.bytes();
+        queue.publications.push_back((publication, charge));
     }
 
     /// Queues `search` for the worker thread. The search is aborted if the returned receiver is
@@ -234,7 +238,7 @@ impl State {
     ) -> bool {
         let mut queue = std::mem::take(self.queue(origin));
         queue.steps = 0;
-        while let Some(publication) = queue.publications.front_mut()
+        while let Some((publication, _)) = queue.publications.front_mut()
             && let Poll::Ready(count) = self.advance(publication, &mut queue.steps, forward, cx)
         {
             queue.bytes -= publication.message.weight();
@@ -267,13 +271,13 @@ impl Hub {
             if let Poll::Ready(count) = delivered {
                 return Told::Now(Ok(count_reply(count)));
             }
-        } else if !state.published.has_space(&publication.message) {
+        } else if !state.has_space(Origin::Local, &publication.message) {
             let reason = "messages are published faster than this node can deliver them".into();
             return Told::Now(Err(Error::Overloaded { reason }));
         }
         let (publisher, count) = oneshot::channel();
         publication.publisher = Some(publisher);
-        state.published.push(publication);
+        state.push(publication);
         state.wake();
         let stopped = |_| Error::unknown("the node stopped while delivering the message");
         Told::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
@@ -282,11 +286,11 @@ impl Hub {
     /// Queues a message for this node's subscribers only, or drops it if the queue is full.
     pub(super) fn enqueue_for_subscribers(&self, message: Message) {
         let mut state = self.0.borrow_mut();
-        if !state.arrived.has_space(&message) {
+        if !state.has_space(Origin::Remote, &message) {
             return state.losses.add(None);
         }
         let origin = Origin::Remote;
-        state.arrived.push(Publication { message, origin, stage: Stage::New, publisher: None });
+        state.push(Publication { message, origin, stage: Stage::New, publisher: None });
     }
 
     /// Returns the pub/sub work done since the budgets were last reset, in records, the unit in

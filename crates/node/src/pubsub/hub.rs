@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::rc::Rc;
 use std::task::Waker;
 
+use quorate_api::buffers::{Account, Consumer, Pool};
 use quorate_api::limits::SUBSCRIPTION_BYTES_MAX;
 use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
@@ -51,6 +52,8 @@ pub(super) struct State {
     counts: TopicCounts,
     subscription_bytes: usize,
     pub(super) unread: UnreadBytes,
+    /// The account in the buffer pool for `published` and `arrived`.
+    pub(super) queued: Account,
     /// Undelivered messages that were published on this node.
     pub(super) published: Queue,
     /// Undelivered messages for this node's subscribers only, such as messages from other members.
@@ -175,6 +178,15 @@ impl Listeners for Hub {
 }
 
 impl Hub {
+    /// Creates a hub whose messages count in `pool`.
+    pub(crate) fn new(pool: &Pool) -> Self {
+        Self(Rc::new(RefCell::new(State {
+            unread: UnreadBytes(pool.account_of(Consumer::UnreadMessages)),
+            queued: pool.account_of(Consumer::QueuedMessages),
+            ..State::default()
+        })))
+    }
+
     /// Removes subscriptions of closed connections and frees obsolete tables of subscriber counts,
     /// within the budget of one event loop iteration. Returns true if work remains.
     pub(super) fn collect_garbage(&self) -> bool {
@@ -219,7 +231,7 @@ impl Hub {
         let mut state = self.0.borrow_mut();
         state.last_id += 1;
         let id = state.last_id;
-        let mailbox = Rc::new(SubscriberQueue::new(state.unread.clone()));
+        let mailbox = Rc::new(SubscriberQueue::new(&state.unread));
         state.mailboxes.insert(id, Rc::clone(&mailbox));
         Box::new(LocalSubscriber { hub: self.clone(), id, mailbox, topics: BTreeSet::new() })
     }

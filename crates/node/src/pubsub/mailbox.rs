@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
 
 use bytes::Bytes;
+use quorate_api::buffers::{Account, Charge};
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX};
 use quorate_api::{Delivery, Message};
 
@@ -17,27 +18,19 @@ const DELIVERY_BYTES: usize = 64;
 /// protocol handlers either copy small payloads or dequeue only a few at a time.
 const HELD_BYTES_MIN: usize = 1024;
 
-/// The total size of the messages that this node's subscribers have yet to read. The counter is
-/// atomic because payloads may be dropped on other threads.
+/// The account in the buffer pool for the messages that this node's subscribers have yet to read.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UnreadBytes(Arc<AtomicUsize>);
+pub(super) struct UnreadBytes(pub(super) Account);
 
 /// A payload that keeps its message counted in [`UnreadBytes`] until the last reference is dropped.
 struct CountedPayload {
     payload: Bytes,
-    weight: usize,
-    unread: UnreadBytes,
+    _charge: Charge,
 }
 
 impl AsRef<[u8]> for CountedPayload {
     fn as_ref(&self) -> &[u8] {
         &self.payload
-    }
-}
-
-impl Drop for CountedPayload {
-    fn drop(&mut self) {
-        self.unread.remove(self.weight);
     }
 }
 
@@ -61,31 +54,22 @@ impl Drop for HeldPayload {
 
 impl UnreadBytes {
     pub(super) fn bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.0.bytes()
     }
 
-    /// Returns true if unread messages exceed the node's memory limit for messages, not counting
+    /// Returns true if unread messages exceed their own limit or the pool's ceiling, not counting
     /// `being_freed` bytes that will be freed soon.
     pub(super) fn is_over_limit(&self, being_freed: usize) -> bool {
         self.bytes().saturating_sub(being_freed) > MESSAGE_BYTES_MAX
+            || (being_freed == 0 && self.0.check_reply(0).is_err())
     }
 
     /// Adds the size of `message` to the total until the returned message and all of its clones are
     /// dropped. A message therefore counts once, however many subscribers share it.
     pub(super) fn track(&self, message: Message) -> Message {
-        let weight = message.weight();
+        let _charge = self.0.charge(message.weight());
         let Message { topic, payload } = message;
-        self.add(weight);
-        let payload = Bytes::from_owner(CountedPayload { payload, weight, unread: self.clone() });
-        Message { topic, payload }
-    }
-
-    fn add(&self, bytes: usize) {
-        self.0.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    fn remove(&self, bytes: usize) {
-        self.0.fetch_sub(bytes, Ordering::Relaxed);
+        Message { topic, payload: Bytes::from_owner(CountedPayload { payload, _charge }) }
     }
 }
 
@@ -98,7 +82,8 @@ pub(super) struct SubscriberQueue {
     bytes: Cell<usize>,
     /// The total size of the dequeued payloads that are still in the connection's output buffer.
     held: Arc<AtomicUsize>,
-    unread: UnreadBytes,
+    /// Counts [`DELIVERY_BYTES`] for each queued message.
+    overhead: RefCell<Charge>,
     is_disconnected: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
@@ -108,12 +93,12 @@ fn weight(delivery: &Delivery) -> usize {
 }
 
 impl SubscriberQueue {
-    pub(super) fn new(unread: UnreadBytes) -> Self {
+    pub(super) fn new(unread: &UnreadBytes) -> Self {
         Self {
             deliveries: RefCell::default(),
             bytes: Cell::new(0),
             held: Arc::default(),
-            unread,
+            overhead: RefCell::new(unread.0.charge(0)),
             is_disconnected: Cell::new(false),
             waker: RefCell::default(),
         }
@@ -138,7 +123,7 @@ impl SubscriberQueue {
         }
         self.deliveries.borrow_mut().push_back(delivery);
         self.bytes.set(before + added);
-        self.unread.add(DELIVERY_BYTES);
+        self.update_overhead();
         // If the queue was not empty, the subscriber needs no wake-up: it polls again as soon as it
         // can accept more messages.
         if before == 0 {
@@ -149,8 +134,12 @@ impl SubscriberQueue {
     pub(super) fn take(&self) -> Option<Delivery> {
         let delivery = self.deliveries.borrow_mut().pop_front()?;
         self.bytes.set(self.bytes.get() - weight(&delivery));
-        self.unread.remove(DELIVERY_BYTES);
+        self.update_overhead();
         Some(self.hold(delivery))
+    }
+
+    fn update_overhead(&self) {
+        self.overhead.borrow_mut().set(self.len() * DELIVERY_BYTES);
     }
 
     /// Keeps a large dequeued payload charged to this subscriber until the payload is dropped.
@@ -175,11 +164,9 @@ impl SubscriberQueue {
 
     /// Discards the queued messages for which `should_keep` returns false.
     pub(super) fn retain(&self, should_keep: impl Fn(&Delivery) -> bool) {
-        let mut deliveries = self.deliveries.borrow_mut();
-        let before = deliveries.len();
-        deliveries.retain(should_keep);
-        self.unread.remove((before - deliveries.len()) * DELIVERY_BYTES);
-        self.bytes.set(deliveries.iter().map(weight).sum());
+        self.deliveries.borrow_mut().retain(should_keep);
+        self.bytes.set(self.deliveries.borrow().iter().map(weight).sum());
+        self.update_overhead();
     }
 
     /// Discards all queued messages and accepts no more. The subscriber finds out that it is
@@ -201,11 +188,5 @@ impl SubscriberQueue {
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
         }
-    }
-}
-
-impl Drop for SubscriberQueue {
-    fn drop(&mut self) {
-        self.retain(|_| false);
     }
 }

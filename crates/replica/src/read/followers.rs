@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::task::Waker;
 
+use quorate_api::buffers::Charge;
 use quorate_keyspace::{Change, DbKey, Keyspace};
-
-use crate::scale::SharedLoad;
 
 /// Wakes a blocked read when a stream has changed, or for another reason to check.
 #[derive(Debug, Default)]
@@ -29,7 +28,7 @@ impl Bell {
 pub(super) struct Follower {
     pub(super) keys: Vec<DbKey>,
     pub(super) bell: Rc<Bell>,
-    pub(super) _load: SharedLoad,
+    pub(super) _load: Charge,
 }
 
 /// The reads of this node that follow streams.

@@ -220,7 +220,6 @@ impl Replica {
 
     /// From now on, this replica shares the limits of its process with `neighbours`.
     pub fn share_process(&mut self, neighbours: Neighbours, is_root: bool) {
-        self.tickets.clients.scale = neighbours.blocked.clone();
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
         on.memory_share = Some(MemoryShare::new(neighbours, is_root, smallest_bytes));

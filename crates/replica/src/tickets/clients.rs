@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_api::buffers::{Account, Charge};
 use quorate_api::delivery::{Presence, RemoteAnswer};
 use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
 use crate::read::followers::Followers;
-use crate::scale::{SharedLoad, SharedScale};
 use crate::session::Waiter;
 use crate::tickets::message::TicketEpoch;
 
@@ -95,7 +95,7 @@ struct Client {
     part: Vec<u8>,
     until: Option<Mono>,
     state: State,
-    _load: SharedLoad,
+    _load: Charge,
 }
 
 /// The blocked command of a client.
@@ -120,7 +120,8 @@ pub(crate) struct Clients {
     /// Blocked reads of streams. They remove nothing, so they need no tickets.
     pub(crate) followers: Followers,
     asked_at: Option<Mono>,
-    pub(crate) scale: SharedScale,
+    /// The node's account for blocked commands, which all shards share.
+    pub(crate) account: Account,
 }
 
 impl Clients {
@@ -130,8 +131,8 @@ impl Clients {
     }
 
     /// Counts the memory of one more blocked command, until the returned load is dropped.
-    pub(crate) fn put(&self, bytes: usize, keys: usize) -> SharedLoad {
-        self.scale.put(weight(bytes, keys) as u64)
+    pub(crate) fn put(&self, bytes: usize, keys: usize) -> Charge {
+        self.account.charge(weight(bytes, keys))
     }
 
     /// Why a command of this many bytes, with this many keys, may not wait.
@@ -142,7 +143,8 @@ impl Clients {
             return Some(Ok(Reply::err(text)));
         }
         let reason = "this node has reached its memory limit for blocked commands";
-        let is_full = self.scale.bytes() + bytes as u64 > BYTES_MAX as u64;
+        let is_full =
+            self.account.bytes() + bytes > BYTES_MAX || self.account.check_reply(bytes).is_err();
         is_full.then(|| Err(Error::Overloaded { reason: reason.into() }))
     }
 

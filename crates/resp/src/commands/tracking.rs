@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::limits::KEY_BYTES_MAX;
-use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_PREFIXES_MAX};
+use quorate_api::tracking::{Invalidation, TRACKED_PREFIXES_MAX};
 use quorate_api::{Args, Error, Reply};
 
 use crate::commands::pubsub::within_transaction;
@@ -179,7 +179,7 @@ impl Session {
     }
 
     fn new_tracking(&mut self, options: Options) -> Result<Box<Tracking>, Error> {
-        let queue = Rc::new(Invalidations::new(Rc::clone(&self.server.invalidation_bytes)));
+        let queue = self.server.new_invalidations();
         let tracker = self.node.track(Rc::clone(&queue))?;
         // The setting may be from before the node had loaded its data.
         self.server.api().limit_tracking(self.server.tracked_keys_max.get());

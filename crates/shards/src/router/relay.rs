@@ -442,7 +442,8 @@ impl Relay {
             }
             (BoxedRequest::BeginTracking, tracking) => {
                 *tracking = None;
-                let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes)));
+                let pool = self.exchange.unread_bytes.pool();
+                let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), pool));
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
                 let signal = Signal::new(&self.exchange, id.index);

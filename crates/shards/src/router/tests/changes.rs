@@ -141,7 +141,7 @@ fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
     let mut world = World::new(1, 0);
     let mut client = world.open();
     let mut writer = world.open();
-    let queue = Rc::new(Invalidations::new(Rc::default()));
+    let queue = Rc::new(Invalidations::new(Rc::default(), &quorate_api::buffers::Pool::default()));
     let mut tracker = client.session.track(Rc::clone(&queue)).unwrap();
     tracker.add_prefixes(&["a".into()]).unwrap();
     tracker.hear_own_writes(false);
