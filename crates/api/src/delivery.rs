@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 pub use self::popped::{Pop, Popped, is_return};
 use crate::acl::AclVersion;
+use crate::buffers::{Charge, Consumer, Pool};
 use crate::retry::{Operation, RetryPolicy};
 use crate::{Answer, Call, Error, ErrorCode, OwnedCall, Reply, Session};
 
@@ -79,6 +80,14 @@ impl Undelivered {
             }
             _ => {}
         }
+    }
+
+    /// Counts the popped elements in `pool` until the result is dropped. A return can take minutes,
+    /// so hold the result during [`Undelivered::reclaim`].
+    #[must_use]
+    pub fn charge(&self, pool: &Pool) -> Charge {
+        let bytes = self.popped.iter().map(Popped::bytes).sum();
+        pool.account_of(Consumer::UndeliveredElements).charge(bytes)
     }
 
     /// Cancels the outstanding pop, waits for its outcome, and returns all popped elements to their

@@ -193,6 +193,8 @@ impl Session {
             {
                 undelivered.popped.extend(pop.popped(&reply));
             }
+            undelivered.await_outcome(&mut *node).await;
+            let _charge = undelivered.charge(&shared.pool);
             undelivered.reclaim(&mut *node, |pause| clock.sleep(pause)).await;
             shared.reclaiming.fetch_sub(1, Ordering::Relaxed);
         }));

@@ -136,6 +136,12 @@ fn range_of(stream: &Reply) -> Option<[Bytes; 4]> {
 }
 
 impl Popped {
+    /// Returns the approximate memory of the elements.
+    pub fn bytes(&self) -> usize {
+        let of_elements: usize = self.elements.iter().map(|(element, _)| element.len()).sum();
+        size_of::<Self>() + size_of_val(self.elements.as_slice()) + of_elements
+    }
+
     /// Builds the commands that restore the elements in their original order. A large pop needs
     /// several commands, because a reply can be larger than a command.
     pub fn return_commands(&self) -> impl Iterator<Item = OwnedCall> {

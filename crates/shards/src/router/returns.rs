@@ -121,9 +121,10 @@ impl Returns {
                 let mut session = RoutedSession::open(&router);
                 let clock = Arc::clone(&env.clock);
                 let running = Arc::clone(&running);
+                let charge = undelivered.charge(router.unread_bytes.pool());
                 env.tasks.spawn(Box::pin(async move {
                     undelivered.reclaim(&mut session, |pause| clock.sleep(pause)).await;
-                    drop(running);
+                    drop((running, charge));
                 }));
             }
             for link in ended {

@@ -61,7 +61,7 @@ pub(super) struct Shared {
     /// Set permanently once startup is complete: the root group has loaded, and either the router
     /// is connected to every shard or all local members have loaded their data.
     is_ready: Cell<bool>,
-    unread_bytes: Account,
+    pub(super) unread_bytes: Account,
 }
 
 impl Shared {
