@@ -1,10 +1,11 @@
 //! Tests graceful shutdown on SIGTERM, including a rolling restart under load as in an upgrade.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::cluster::Cluster;
-use crate::patience::{measured, say};
+use crate::patience::{LONG, measured, say, until};
 use crate::writer::Load;
 
 /// Restarts every node in turn, the leader last, so that leadership really is handed over.
@@ -73,4 +74,36 @@ fn a_shutdown_returns_an_element_that_its_client_has_not_finished_reading() {
     cluster.restart(0);
     cluster.wait_until_ready();
     assert_eq!(cluster.ask::<u64>(0, &["LLEN", "jobs"]), 1);
+}
+
+#[test]
+fn a_loader_receives_the_reply_of_every_executed_command_and_then_the_end_of_the_stream() {
+    let mut cluster = Cluster::of(1);
+    let mut loader = TcpStream::connect(cluster.addr(0)).unwrap();
+    let commands = format!("INCR count\r\nSET k {}\r\n", "v".repeat(1000)).repeat(1000);
+    let is_stopping = AtomicBool::new(false);
+    let replies = std::thread::scope(|scope| {
+        // Like redis-py, the loader reads only after it has written everything.
+        let loading = scope.spawn(|| {
+            while !is_stopping.load(Ordering::Relaxed) {
+                loader.write_all(commands.as_bytes()).unwrap();
+            }
+            (0..50).for_each(|_| loader.write_all(commands.as_bytes()).unwrap());
+            let mut replies = String::new();
+            loader.read_to_string(&mut replies).unwrap();
+            loader.shutdown(Shutdown::Write).unwrap();
+            replies
+        });
+        until("the load has begun", LONG, || match cluster.ask(0, &["GET", "count"]) {
+            Some(5000_usize..) => Ok(()),
+            count => Err(format!("{count:?}")),
+        });
+        is_stopping.store(true, Ordering::Relaxed);
+        assert_eq!(cluster.terminate(0).code(), Some(0));
+        loading.join().unwrap()
+    });
+    cluster.restart(0);
+    cluster.wait_until_ready();
+    assert_eq!(cluster.ask::<usize>(0, &["GET", "count"]), replies.matches(':').count());
+    assert!(!replies.contains('-'));
 }

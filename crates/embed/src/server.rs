@@ -167,8 +167,11 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// How long connections may take to finish what they have begun.
+/// How long connections may take to finish what they have begun, after the last transfer of a Redis
+/// client.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
+/// The limit for Redis clients that keep transferring. Kubernetes kills a pod after 30 seconds.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long a shutdown then waits for the return of elements that those connections did not
 /// deliver.
 const RECLAIM_TIME: Duration = Duration::from_secs(2);
@@ -506,7 +509,7 @@ impl Server {
 
     async fn wait_for_connections(&self) {
         let of_redis = || self.resp.stats().connections + self.reclaiming();
-        self.wait_for_none(DRAIN_TIME, || of_redis() + self.http.open.get()).await;
+        self.wait_while_transferring(|| of_redis() + self.http.open.get()).await;
         self.resp.disconnect_all();
         self.wait_for_none(RECLAIM_TIME, of_redis).await;
         if let clients @ 1.. = self.reclaiming() {
@@ -514,6 +517,25 @@ impl Server {
                 clients,
                 "elements popped for disconnected clients may not have returned"
             );
+        }
+    }
+
+    /// Waits until no connection is `open`. A bulk loader may need more than [`DRAIN_TIME`] to send
+    /// the rest of its pipeline and to read its replies.
+    async fn wait_while_transferring(&self, open: impl Fn() -> usize) {
+        let transferred = || {
+            let stats = self.resp.stats();
+            stats.bytes_in + stats.bytes_out
+        };
+        let clock = &self.env.clock;
+        let latest = clock.now() + DRAIN_TIME_MAX;
+        let (mut deadline, mut seen) = (clock.now() + DRAIN_TIME, transferred());
+        while open() > 0 && clock.now() < deadline {
+            clock.sleep(DRAIN_PAUSE).await;
+            let before = std::mem::replace(&mut seen, transferred());
+            if seen != before {
+                deadline = latest.min(clock.now() + DRAIN_TIME);
+            }
         }
     }
 

@@ -7,6 +7,7 @@
 mod departure;
 mod memory;
 pub(crate) mod moving;
+mod shutdown;
 
 use std::io;
 use std::rc::Rc;
@@ -157,6 +158,9 @@ impl Connection {
             return Poll::Ready(Ok(()));
         }
         let mut budget = self.exchange(cx)?;
+        if self.session.profile.is_dismissed() {
+            self.end_for_shutdown(cx, &mut budget)?;
+        }
         if self.session.replies.has_last_words {
             self.throw_away(cx, &mut budget)?;
         }
@@ -185,7 +189,8 @@ impl Connection {
         if sent && self.is_done() {
             ready!(self.poll_reset(cx));
             self.server.follow_controls();
-            // A client that was dismissed may go on writing, too. A shutdown can't wait for that.
+            // A client that was dismissed may go on writing, too. A shutdown waits only for a
+            // client that is writing already.
             self.session.replies.has_last_words |=
                 self.session.profile.is_dismissed() && !self.server.is_draining();
             return self.poll_close(cx, &budget);
@@ -453,6 +458,10 @@ impl Connection {
         if budget.is_spent() {
             self.server.env.tasks.wake_later(cx.waker());
         }
+        if self.server.is_draining() && budget.bytes < TURN_BYTES_MAX {
+            // The shutdown has its own time limit for a client that keeps sending.
+            self.linger = None;
+        }
         let clock = &self.server.env.clock;
         self.linger.get_or_insert_with(|| clock.sleep(LINGER_TIME)).as_mut().poll(cx).map(Ok)
     }
@@ -467,6 +476,7 @@ impl Connection {
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Ready(Ok(0)) => self.is_at_end = true,
                 Poll::Ready(Ok(count)) => {
+                    stats::add(&self.server.counters.bytes_in, count as u64);
                     self.thrown_away += count;
                     budget.bytes = budget.bytes.saturating_sub(count);
                 }

@@ -1,0 +1,38 @@
+//! Ends a connection at a graceful shutdown so that the client can tell which commands have run.
+//!
+//! The client receives the reply of every executed command, and then the end of the stream. A bulk
+//! loader is still sending at that time. The connection discards that input until the client
+//! closes, because a socket with unread input sends a reset, which destroys the unread replies.
+
+use std::io;
+use std::task::Context;
+
+use super::{Budget, Connection};
+use crate::blocked::Blocked;
+
+impl Connection {
+    /// Starts to discard the input of a dismissed connection that will execute no further command.
+    #[cold]
+    pub(super) fn end_for_shutdown(
+        &mut self,
+        cx: &mut Context<'_>,
+        budget: &mut Budget,
+    ) -> io::Result<()> {
+        self.server.follow_controls();
+        if !self.server.is_draining() || self.session.replies.has_last_words {
+            return Ok(());
+        }
+        // A client that writes its whole pipeline first would never make space for more replies.
+        let is_paused = self.session.replies.is_output_full()
+            && matches!(self.session.blocked, Blocked::No | Blocked::Answers);
+        if !is_paused && !self.is_done() {
+            return Ok(());
+        }
+        self.session.ending = true;
+        let has_unexecuted = !self.input.unread().is_empty();
+        self.throw_away(cx, budget)?;
+        // An idle client would not notice the end of the stream, and would delay the shutdown.
+        self.session.replies.has_last_words = has_unexecuted || self.thrown_away > 0;
+        Ok(())
+    }
+}
