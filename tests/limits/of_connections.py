@@ -56,10 +56,16 @@ def large_replies_that_nobody_reads(t: Trial, size: int) -> None:
     assert kept_replies(t, 2 * count, length) <= count
 
 
+def is_within_limit(link: Resp) -> bool:
+    load = dict(line.split(":", 1) for line in link.ask("INFO", "load").decode().split() if ":" in line)
+    return int(load["buffer_pool_used_bytes"]) <= int(load["buffer_pool_limit_bytes"])
+
+
 def kept_replies(t: Trial, count: int, length: int) -> int:
     """Leaves `count` replies unread until the pool is within its limit, and returns how many the node has not evicted."""
     reads, kept = [begin_read(t) for _ in range(count)], 0
-    until("the pool is within its limit", lambda: t.info("buffer_pool_used_bytes") <= t.info("buffer_pool_limit_bytes"))
+    link = t.resp()
+    until("the pool is within its limit", lambda: is_within_limit(link))
     for read in reads:
         with suppress(OSError, IncompleteRead):
             kept += read() == length

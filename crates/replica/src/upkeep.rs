@@ -57,7 +57,10 @@ impl Replica {
         on.tell_neighbours();
         on.note_key_kinds();
         self.limit.watch(on);
-        on.settings.buffers.set_spare_memory(on.spare_bytes());
+        // The disk engine reports half of its free memory, because a large result does not fit into
+        // the gaps of the heap. Buffers consist of small pieces.
+        let factor = if on.keyspace().may_be_cold() { 2 } else { 1 };
+        on.settings.buffers.set_spare_memory(on.spare_bytes().saturating_mul(factor));
         self.limit.size_tables(on, writes);
         self.eviction.on_tick(on, writes);
         Ok(self.cleanup.on_tick(on)?)
