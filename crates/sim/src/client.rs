@@ -15,9 +15,7 @@ pub mod workload;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
-use quorate_env::Env;
 pub use quorate_env::timeout as within;
 
 use crate::history::{Asker, Command, History, OperationId, Outcome};
