@@ -239,6 +239,12 @@ fn around(
         }
     };
     let mut divided = divided_writes(&entry);
+    // A command such as SCRIPT FLUSH deletes no keys. It must not decide where another shard's log
+    // ends if it merely shares an entry with a write that does.
+    let changes_keys = |kind: &Divided| !kind.reaches(ShardId::ROOT);
+    if divided.iter().any(changes_keys) {
+        divided.retain(changes_keys);
+    }
     let broadcast_name = divided.iter().find_map(Divided::broadcast_name);
     let is_broadcast = broadcast_name.is_some();
     divided.retain(|kind| kind.is_broadcast() == is_broadcast);
