@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use quorate_api::scope::Need;
 use quorate_api::search::index_exists;
+use quorate_api::shards::ShardId;
 use quorate_api::{
     Answer, Call, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Session, command,
 };
@@ -43,6 +44,10 @@ async fn create(shared: &Rc<Shared>, request: SavedRequest) -> Answer {
     let mut session = RoutedSession::open(shared);
     match count_indexes(&mut session, &call).await {
         Ok(0) => {}
+        // The index may stem from an earlier try, whose reply only its shard has stored.
+        Ok(1)
+            if call.idempotency.is_some() && is_in_own_shard(shared, &mut session, &call).await => {
+        }
         Ok(_) => return Ok(index_exists()),
         Err(failure) => return failure,
     }
@@ -76,13 +81,33 @@ async fn count_indexes(session: &mut RoutedSession, creation: &Call<'_>) -> Resu
     }
 }
 
+/// Returns the shard that stores the documents of the index that `creation` defines.
+fn own_shard(shared: &Shared, creation: &Call<'_>) -> Option<ShardId> {
+    let layout = Rc::clone(&shared.table.borrow().routes.layout);
+    match layout.map.namespaces().need(creation.db, creation.spec, creation.args) {
+        Ok(Need::One(scope)) => Some(layout.map.shard_of_scope(scope)),
+        _ => None,
+    }
+}
+
+/// Returns whether the shard that would execute `creation` may have an index of that name.
+async fn is_in_own_shard(
+    shared: &Shared,
+    session: &mut RoutedSession,
+    creation: &Call<'_>,
+) -> bool {
+    let Some(shard) = own_shard(shared, creation) else { return false };
+    session.submit_to(shard, internal_call(CommandId::FtList, creation.db, None).as_call());
+    let name = Reply::bulk(creation.args.at(1));
+    // After a failure, the shard itself must decide whether the command is a repetition.
+    !matches!(next_answer(session).await, Ok(Reply::Set(names)) if !names.contains(&name))
+}
+
 /// Drops the index that `creation` has created, but not the other shard's index of the same name.
 async fn withdraw(shared: &Shared, session: &mut RoutedSession, creation: &Call<'_>) -> Answer {
-    let layout = Rc::clone(&shared.table.borrow().routes.layout);
-    let need = layout.map.namespaces().need(creation.db, creation.spec, creation.args);
-    if let Ok(Need::One(scope)) = need {
+    if let Some(shard) = own_shard(shared, creation) {
         let drop = internal_call(CommandId::FtDropindex, creation.db, creation.args.get(1));
-        session.submit_to(layout.map.shard_of_scope(scope), drop.as_call());
+        session.submit_to(shard, drop.as_call());
         if next_answer(session).await == Ok(Reply::Ok) {
             // The other creation may withdraw too, so "Index already exists" could be untrue.
             return Ok(Reply::err(

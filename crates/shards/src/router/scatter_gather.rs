@@ -120,6 +120,7 @@ impl ScatterGather {
     #[inline(never)]
     pub(super) fn widen(&mut self, routes: &Routes) -> bool {
         let Merger::Index(lookup) = &mut self.merger else { return false };
+        lookup.note_early_owner(&self.parts, routes);
         lookup.widen(&mut self.parts, routes)
     }
 

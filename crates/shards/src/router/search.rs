@@ -17,6 +17,7 @@ pub(super) struct IndexLookup {
     name: IndexName,
     /// False while the command has gone only to the remembered shard.
     asks_all_shards: bool,
+    is_read: bool,
 }
 
 impl IndexLookup {
@@ -24,15 +25,32 @@ impl IndexLookup {
     pub(super) fn begin(call: &Call<'_>, routes: &Routes) -> (Self, Vec<Part>) {
         let name = (call.db, call.args.at(1).to_vec());
         let mut locations = routes.node_wide.indexes.lock();
-        if call.spec.is_write() {
+        let is_read = !call.spec.is_write();
+        if !is_read {
             locations.forget(&name);
         }
         match locations.shard_for(&name, &routes.layout, routes.env.clock.now()) {
             Some(shard) => {
                 let parts = vec![Part::for_shard(&routes.layout, shard)];
-                (Self { name, asks_all_shards: false }, parts)
+                (Self { name, asks_all_shards: false, is_read }, parts)
             }
-            None => (Self { name, asks_all_shards: true }, Part::for_all_shards(&routes.layout)),
+            None => (
+                Self { name, asks_all_shards: true, is_read },
+                Part::for_all_shards(&routes.layout),
+            ),
+        }
+    }
+
+    /// Remembers the first shard that has the index while other shards have yet to respond. The
+    /// client may give up before an unavailable shard fails, and its retry must not wait again.
+    pub(super) fn note_early_owner(&self, parts: &[Part], routes: &Routes) {
+        if !self.is_read || parts.iter().all(|part| part.answer().is_some()) {
+            return;
+        }
+        let mut owners = parts.iter().filter(|part| part.answer().is_some_and(is_success));
+        if let (Some(owner), None) = (owners.next(), owners.next()) {
+            let location = location_of(owner, unconfirmed(routes));
+            routes.node_wide.indexes.lock().remember(self.name.clone(), location);
         }
     }
 
@@ -73,11 +91,19 @@ impl IndexLookup {
         let certainty = if answers.iter().all(|answer| is_success(answer) || is_missing(answer)) {
             Certainty::Confirmed
         } else {
-            Certainty::Unconfirmed(routes.env.clock.now() + CONFIRMATION_INTERVAL)
+            unconfirmed(routes)
         };
-        let scope = owner.scope().expect("a part for a whole shard has a scope");
-        locations.remember(self.name, Location { shard: owner.shard, scope, certainty });
+        locations.remember(self.name, location_of(owner, certainty));
     }
+}
+
+fn unconfirmed(routes: &Routes) -> Certainty {
+    Certainty::Unconfirmed(routes.env.clock.now() + CONFIRMATION_INTERVAL)
+}
+
+fn location_of(owner: &Part, certainty: Certainty) -> Location {
+    let scope = owner.scope().expect("a part for a whole shard has a scope");
+    Location { shard: owner.shard, scope, certainty }
 }
 
 fn is_success(answer: &Answer) -> bool {
