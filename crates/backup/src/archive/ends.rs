@@ -78,6 +78,23 @@ pub(super) fn store(
     destination.rename(&File { bytes: write(&partial)?, name: partial }, &name)
 }
 
+/// Removes the `.ends` file that release 0.5.0 wrote when an unsharded cluster stalled, if the backup
+/// at `backup_index` contains the entries that the file demands. Nothing rewrites that file, so it
+/// would become unreadable when its encryption key is retired.
+pub(super) fn remove_if_covered(
+    destination: &dyn Destination,
+    cluster: &str,
+    backup_index: u64,
+) -> io::Result<()> {
+    match read(destination, cluster).as_deref() {
+        Ok([Point { index, at_ms: 0 }]) if *index <= backup_index => {
+            destination.remove(&name(cluster))
+        }
+        Ok(_) => Ok(()),
+        Err(error) => Err(io::Error::other(error.to_string())),
+    }
+}
+
 /// The ends of the groups of `cluster`; none if there is no such file.
 pub(super) fn read(
     destination: &dyn Destination,

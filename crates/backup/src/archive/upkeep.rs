@@ -12,7 +12,7 @@ use super::forks::forks_after;
 use super::group::{cluster_of, if_intact, if_readable};
 use super::listing::{Chain, extend, files_after};
 use super::spans::named_point;
-use super::{name, watermark};
+use super::{ends, name, watermark};
 use crate::{Destination, File, Name, backups_among};
 
 /// The scheduled backups, in the order of the log. An operator's backup keeps no entries, or the
@@ -45,6 +45,11 @@ pub fn prune(
         for (id, state) in contents.groups().skip(1).take_while(|_| goes_on()) {
             prune_until(destination, &id.to_string(), state, goes_on)?;
         }
+    }
+    if let Some((newest, _)) = backups.last()
+        && newest.shards == 0
+    {
+        ends::remove_if_covered(destination, cluster, newest.index)?;
     }
     Ok(())
 }
