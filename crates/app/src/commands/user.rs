@@ -71,7 +71,6 @@ pub(crate) fn run(
             ("removed", None)
         }
     };
-    show_selected_keys(&layers, &nodes);
     let is_open = |it: &User| it.name == "default" && it.is_enabled && it.accepts_any_password;
     if table.name == "user add" && users.iter().any(is_open) {
         say("warning: clients can still connect as the user `default` without a password");
@@ -86,7 +85,8 @@ pub(crate) fn run(
             writeln!(out, "{password}")?;
         }
     }
-    // This step comes last, so that its failure cannot lose a generated password.
+    // These steps come last, so that a failure or an interruption cannot lose a generated password.
+    show_selected_keys(&layers, &nodes);
     if disconnects {
         disconnect::on_all_members(&layers, name)?;
     }

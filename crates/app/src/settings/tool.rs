@@ -48,7 +48,8 @@ pub(crate) fn layers(
                 layer.put("file", location);
             }
         }
-        if !has_only_backup_settings(&file, table) {
+        // An unattended `backup create` must not silently back up another cluster than in 0.5.0.
+        if table.name == "backup create" || !has_only_backup_settings(&file, table) {
             fallback = Fallback::LocalNode;
         }
         layers.push(layer);
