@@ -127,7 +127,7 @@ impl Destination for Directory {
     fn rename(&self, file: &File, to: &str) -> io::Result<()> {
         let from = self.path.join(&file.name);
         fs::rename(&from, self.path.join(to)).map_err(within(&from))?;
-        fs::File::open(&self.path).and_then(|dir| dir.sync_all()).map_err(within(&self.path))
+        sync_directory(&self.path)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -141,6 +141,10 @@ impl Destination for Directory {
     fn abort_uploads(&self, _: &str, _: &dyn Fn(&str) -> bool) -> io::Result<()> {
         Ok(())
     }
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    fs::File::open(path).and_then(|directory| directory.sync_all()).map_err(within(path))
 }
 
 struct Writing {
@@ -174,6 +178,8 @@ impl Upload for Writing {
     fn finish(mut self: Box<Self>) -> io::Result<u64> {
         self.flush()?;
         let bytes = self.file.metadata().map_err(within(&self.path))?.len();
+        // A watermark is not renamed, and only its name carries information.
+        self.path.parent().map_or(Ok(()), sync_directory)?;
         self.is_finished = true;
         Ok(bytes)
     }
