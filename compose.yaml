@@ -6,6 +6,7 @@
 x-node: &node
   image: localhost/quorate
   restart: unless-stopped
+  stop_grace_period: 30s
 
 x-settings: &settings
   QUORATE_BOOTSTRAP_EXPECT: "3"

@@ -170,8 +170,9 @@ impl std::fmt::Debug for Server {
 /// How long connections may take to finish what they have begun, after the last transfer of a Redis
 /// client.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
-/// The limit for Redis clients that keep transferring. Kubernetes kills a pod after 30 seconds.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
+/// The limit for Redis clients that keep transferring. Kubernetes kills a pod after 30 seconds,
+/// and the other steps of a shutdown can take 12 seconds.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long a shutdown then waits for the return of elements that those connections did not
 /// deliver.
 const RECLAIM_TIME: Duration = Duration::from_secs(2);

@@ -9,6 +9,7 @@ use std::task::Context;
 
 use super::{Budget, Connection};
 use crate::blocked::Blocked;
+use crate::session::Replying;
 
 impl Connection {
     /// Starts to discard the input of a dismissed connection that will execute no further command.
@@ -32,7 +33,10 @@ impl Connection {
         let has_unexecuted = !self.input.unread().is_empty();
         self.throw_away(cx, budget)?;
         // An idle client would not notice the end of the stream, and would delay the shutdown.
-        self.session.replies.has_last_words = has_unexecuted || self.thrown_away > 0;
+        let is_sending = has_unexecuted || self.thrown_away > 0;
+        // A client that never reads learns only from a reset that its commands are discarded.
+        let reads_replies = !matches!(self.session.replying, Replying::Off);
+        self.session.replies.has_last_words = is_sending && reads_replies;
         Ok(())
     }
 }
