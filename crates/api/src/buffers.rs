@@ -133,7 +133,7 @@ impl Pool {
     /// Returns whether a read with a large reply of unknown size must wait. The caller must ask
     /// again later.
     pub fn is_exhausted(&self) -> bool {
-        self.is_over_limit() && self.update(State::postpone_read)
+        self.is_over_limit() && self.update(|state| state.postpone_read(&self.0.consumers))
     }
 
     /// Returns how far the overdraft may exceed the pool. Replies may exceed the pool by as much

@@ -23,6 +23,7 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::buffers::{Account, Charge, Pool};
+use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
 use quorate_consensus::planted::{self, Planted};
@@ -631,11 +632,14 @@ impl Waiter {
         if state.is_abandoned {
             return false;
         }
-        if state.account.get().is_some_and(|account| account.bytes() > 0) {
-            // The next answer must not wait for memory that only the later answers can free.
-            return self.number > state.base;
+        let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
+        let mut earlier = state.answers.iter().take(before);
+        if state.account.get().is_some_and(|account| account.bytes() > UNREAD_BYTES_FREE) {
+            // The next large answer must not wait for memory that only later answers can free.
+            return earlier.any(|answer| !matches!(answer, Some((_, None))));
         }
-        state.pool.as_ref().is_some_and(Pool::is_exhausted)
+        earlier.any(|answer| matches!(answer, Some((_, Some(_)))))
+            || state.pool.as_ref().is_some_and(Pool::is_exhausted)
     }
 
     /// Returns the account that counts the session's answers, if they are counted.

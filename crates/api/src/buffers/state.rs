@@ -179,9 +179,12 @@ impl State {
         self.used - self.overdrawn()
     }
 
-    /// Returns whether the pool is over its limit, and notes that a read is waiting if so.
-    pub(super) fn postpone_read(&mut self) -> bool {
-        let is_over_limit = self.load() > self.limit;
+    /// Returns whether the pool is over its limit, and notes that a read is waiting if so. The debt
+    /// of the node's `consumers` does not count, because no eviction would end that wait.
+    pub(super) fn postpone_read(&mut self, consumers: &[Arc<Balance>]) -> bool {
+        let entries = consumers.iter().filter_map(|it| self.entries.get(&it.id.load(Relaxed)));
+        let unevictable: usize = entries.map(Entry::debt).sum();
+        let is_over_limit = self.load().saturating_sub(unevictable) > self.limit;
         self.has_denied_read |= is_over_limit;
         is_over_limit
     }

@@ -199,3 +199,13 @@ fn a_slow_upload_reserves_at_most_twice_what_has_arrived() {
     let steps = [0, 1, 2, 5, 16].map(|received| reservation(30 * MIB, received * MIB) / MIB);
     assert_eq!(steps, [2, 2, 4, 8, 30]);
 }
+
+#[test]
+fn hung_subscribers_and_blocked_commands_do_not_postpone_reads_indefinitely() {
+    let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
+    let _messages = pool.account_of(Consumer::UnreadMessages).charge(pool.limit() * 3 / 4);
+    let _blocked = pool.account_of(Consumer::BlockedCommands).charge(pool.limit() / 3);
+    assert!(pool.is_over_limit() && !pool.is_exhausted());
+    let _replies = pool.account().charge(pool.limit() + 1);
+    assert!(pool.is_exhausted());
+}
