@@ -57,9 +57,9 @@ impl Availability {
         }
     }
 
-    /// Counts a tick in which this node is or is not served by a leader. An election that only waits
-    /// for stalled disks is no outage for up to `stalled_ticks_max`, because clients would fare no
-    /// better on another node.
+    /// Counts a tick in which this node is or is not served by a leader. An election that only
+    /// waits for stalled disks is no outage for up to `stalled_ticks_max`, because clients would
+    /// fare no better on another node.
     pub(crate) fn count_tick(&mut self, is_served: bool, stalled_ticks_max: u32) {
         if is_served {
             (self.unserved_ticks, self.stalled_ticks) = (0, 0);

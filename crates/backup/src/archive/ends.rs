@@ -78,9 +78,9 @@ pub(super) fn store(
     destination.rename(&File { bytes: write(&partial)?, name: partial }, &name)
 }
 
-/// Removes the `.ends` file that release 0.5.0 wrote when an unsharded cluster stalled, if the backup
-/// at `backup_index` contains the entries that the file demands. Nothing rewrites that file, so it
-/// would become unreadable when its encryption key is retired.
+/// Removes the `.ends` file that release 0.5.0 wrote when an unsharded cluster stalled, if the
+/// backup at `backup_index` contains the entries that the file demands. Nothing rewrites that file,
+/// so it would become unreadable when its encryption key is retired.
 pub(super) fn remove_if_covered(
     destination: &dyn Destination,
     cluster: &str,

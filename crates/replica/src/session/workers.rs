@@ -99,7 +99,7 @@ impl Workers {
         self.paused.take().iter().filter_map(Weak::upgrade).map(Pipeline).collect()
     }
 
-    /// Returns whether `error` is probably due to an outage since `started_at`, and permits a retry.
+    /// Returns whether `error` permits a retry, and coincides with an outage since `started_at`.
     fn is_outage(&self, error: &Error, started_at: Mono) -> bool {
         let has_other_cause =
             error.is_suspect() || error.is_moved() || error.is_busy() || error.is_disk_full();
