@@ -115,8 +115,8 @@ fn the_keys_that_one_connection_writes_stay_together_except_for_a_listed_cache()
     assert_eq!(plan(&["SET a:1 1", "SET b:1 1"]), "quorate shard split --prefix a: --prefix b:");
     assert_eq!(
         plan(&["SET a:1 1", "SET cache:1 1", "reconnect", "SET b:1 1"]),
-        "quorate shard split --prefix a:, quorate shard grow 4 --prefix cache:, quorate shard \
-         split --prefix b:"
+        "quorate shard split --prefix a:, quorate shard grow 4 --prefix cache:, \
+         quorate shard split --prefix b:"
     );
 }
 
