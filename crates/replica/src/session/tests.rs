@@ -114,7 +114,9 @@ fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
     let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
     let stored = copy(pool.limit());
     assert!(read.lacks_space_for(&stored) && read.is_behind());
-    assert!(!read.lacks_space_for(&stored.clone()) && !read.lacks_space_for(&copy(2 << 20)));
+    let shared = stored.clone();
+    assert!(!read.lacks_space_for(&shared) && !read.lacks_space_for(&stored));
+    assert!(!read.lacks_space_for(&copy(2 << 20)));
 }
 
 #[test]
