@@ -20,6 +20,8 @@ const COST_MIN: u64 = 8 << 20;
 const SHARE_PERCENT_MIN: u64 = 25;
 /// Large consumers are paused before they exceed 75% of the pool, so this threshold is lower.
 const POOL_PERCENT_MIN: u64 = 50;
+/// A client that does not read is already paused once an eighth of the pool is used.
+const POOL_PERCENT_MIN_FOR_READERS: u64 = 12;
 
 pub(super) fn findings(answered: &[&Report]) -> Vec<Finding> {
     let is_stalled = |report: &Report| !report.disk_slow.is_empty();
@@ -55,7 +57,9 @@ fn heaviest_writer(id: &str, load: &NodeLoad) -> Option<Finding> {
 
 fn largest_buffers(id: &str, load: &NodeLoad) -> Option<Finding> {
     let user = load.users.iter().max_by_key(|user| user.buffer_bytes)?;
-    if percent(load.pool_used_bytes, load.pool_limit_bytes) < POOL_PERCENT_MIN
+    let holds_replies = user.buffer_bytes > user.write_cost;
+    let percent_min = if holds_replies { POOL_PERCENT_MIN_FOR_READERS } else { POOL_PERCENT_MIN };
+    if percent(load.pool_used_bytes, load.pool_limit_bytes) < percent_min
         || percent(user.buffer_bytes, load.pool_used_bytes) < SHARE_PERCENT_MIN
     {
         return None;
@@ -160,6 +164,12 @@ mod tests {
         assert!(found(&[]).is_empty());
         assert!(found(&[user("shop", 500, 100, 30)]).is_empty());
         assert!(found(&["a", "b", "c", "d", "e"].map(|it| user(it, 20, 4000, 12))).is_empty());
+    }
+
+    #[test]
+    fn a_hung_reader_is_named_although_it_is_paused_early() {
+        assert!(found(&[user("hung", 0, 0, 10)]).concat().starts_with("user hung holds 10 MiB"));
+        assert!(found(&[user("reader", 0, 0, 5)]).is_empty());
     }
 
     #[test]
