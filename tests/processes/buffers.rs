@@ -114,7 +114,9 @@ fn peak_memory(cluster: &mut Cluster) -> usize {
 #[test]
 fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_chart() {
     const VALUE_BYTES: usize = 25_000_000;
-    for engine in ["memory", "disk"] {
+    // The chart's container has 1,024 MiB. A full memory engine uses 768 MiB of that, and a full
+    // disk engine about twice its cache of 256 MiB.
+    for (engine, headroom) in [("memory", 256), ("disk", 512)] {
         let mut cluster = Cluster::with_flags(1, &["--max-memory", "768mb", "--engine", engine]);
         let (addr, value) = (cluster.addr(0).to_owned(), "v".repeat(VALUE_BYTES));
         cluster.tell(0, &["SET", "k", &value]);
@@ -128,6 +130,6 @@ fn concurrent_reads_of_a_large_value_all_succeed_within_the_headroom_of_the_char
         thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(over_http))));
         thread::scope(|scope| (0..40).for_each(|_| drop(scope.spawn(|| get.run(&addr, true)))));
         let grown = peak_memory(&mut cluster) - before;
-        assert!(grown < 256, "the {engine} engine has grown by {grown} MiB");
+        assert!(grown < headroom, "the {engine} engine has grown by {grown} MiB");
     }
 }
