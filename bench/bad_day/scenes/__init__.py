@@ -4,4 +4,6 @@ from ..scene import Scene
 from . import buffers, bulk, computation, machines, memory, replication, storms
 
 MODULES = [machines, bulk, memory, buffers, computation, storms, replication]
-SCENES = {item.name: item for module in MODULES for item in vars(module).values() if isinstance(item, Scene)}
+ALL = [item for module in MODULES for item in vars(module).values() if isinstance(item, Scene)]
+SCENES = {scene.name: scene for scene in ALL}
+assert len(SCENES) == len(ALL), "two scenes have the same name"

@@ -38,7 +38,7 @@ async def whole_pipelines(store: Store) -> None:
 
 
 @scene(control=None)
-async def large_values(store: Store) -> None:
+async def large_reads(store: Store) -> None:
     """40 HTTP clients and then 40 Redis clients read a value of 25 MB at the same time."""
     async def over_http() -> None:
         with closing(Http(store.leader.port, "noisy")) as client:
