@@ -137,7 +137,7 @@ fn the_advice_for_a_key_file_with_a_passphrase_is_to_decrypt_a_copy() {
 }
 
 #[test]
-fn a_saved_connection_supplies_the_location_and_survives_a_file_with_backup_settings() {
+fn a_saved_connection_supplies_the_location_and_the_printed_time_selects_the_state() {
     let dir = tempfile::tempdir().unwrap();
     let [place, saved, config] =
         ["place", "connection.toml", "backups.toml"].map(|name| text(&dir.path().join(name)));
@@ -161,7 +161,7 @@ fn a_saved_connection_supplies_the_location_and_survives_a_file_with_backup_sett
     };
 
     fs::write(&config, format!("backup-to = {place:?}")).unwrap();
-    let spool = ["--spool-dir", &text(dir.path()), "--config", &config];
+    let spool = ["--spool-dir", &text(dir.path())];
     succeeds(&[&["import", &place, "--before", time, "--missing"][..], &spool].concat());
     assert_eq!(cluster.ask::<String>(0, &["JSON.GET", "order"]), "1");
     // An offline command must not depend on the saved connection.

@@ -16,7 +16,7 @@ use self::saved::Fallback;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
-use crate::flags::{BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, SERVE};
+use crate::flags::{BACKUP_LIST, BACKUP_LOG, BACKUP_RESTORE, BACKUP_VERIFY, FOR_TOOLS, SERVE};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{self, file, secret, tls};
 
@@ -48,8 +48,7 @@ pub(crate) fn layers(
                 layer.put("file", location);
             }
         }
-        // An unattended `backup create` must not silently back up another cluster than in 0.5.0.
-        if table.name == "backup create" || !has_only_backup_settings(&file, table) {
+        if selects_local_node(&file, table) {
             fallback = Fallback::LocalNode;
         }
         layers.push(layer);
@@ -58,6 +57,16 @@ pub(crate) fn layers(
     saved::apply(&mut layers, fallback)?;
     layers.push(Layer::of_defaults(table));
     Ok(layers)
+}
+
+/// Returns true if `--config` with `file` disables the addresses of the saved connection.
+///
+/// In released commands, any file has that effect, and a script that runs `import` or
+/// `backup create` must keep reaching the same cluster. `backup list` and `backup log` connect only
+/// to ask for the backup location, which no release before 0.6.0 did.
+fn selects_local_node(file: &Layer, table: &CommandTable) -> bool {
+    let asks_for_location = [BACKUP_LIST.name, BACKUP_LOG.name].contains(&table.name);
+    !(asks_for_location && has_only_backup_settings(file, table))
 }
 
 /// Returns true if `file` describes a backup location, but neither a node nor a connection.
@@ -168,7 +177,7 @@ fn on_this_machine(listen: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::STATUS;
+    use crate::flags::{BACKUP_CREATE, IMPORT, STATUS};
 
     fn taken(text: &str, addr: Option<&str>, protocol: Protocol) -> Vec<String> {
         let mut flags = Layer::new(Source::Flag);
@@ -177,6 +186,15 @@ mod tests {
         let layer = of_file(&file, "q.toml", &Layers::new(STATUS, vec![flags]), protocol);
         let setting = |name| layer.get(name).map(|text| format!("{name}={text}"));
         STATUS.flags().filter_map(|flag| setting(flag.name)).collect()
+    }
+
+    #[test]
+    fn a_file_with_backup_settings_keeps_released_commands_on_the_local_node() {
+        let file = file::layer(&[SERVE], "backups.toml", "backup-to = '/backups'").unwrap();
+        for table in [BACKUP_CREATE, IMPORT, STATUS] {
+            assert!(selects_local_node(&file, table), "{}", table.name);
+        }
+        assert!(!selects_local_node(&file, BACKUP_LIST));
     }
 
     #[test]
