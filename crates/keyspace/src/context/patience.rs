@@ -35,9 +35,25 @@ impl Patience {
         }
         let patience = Duration::try_from_secs_f64(seconds).ok();
         match patience.filter(|patience| i64::try_from(patience.as_millis()).is_ok()) {
+            // A tiny timeout is rounded to zero nanoseconds, but must still expire.
+            Some(Duration::ZERO) if seconds > 0.0 => Ok(Self::For(Duration::from_nanos(1))),
             Some(Duration::ZERO) => Ok(Self::Forever),
             Some(patience) => Ok(Self::For(patience)),
             None => Err(Reply::err("timeout is out of range").into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_timeout_of_exactly_zero_waits_forever() {
+        let deadline = |text: &str| {
+            Patience::of_seconds(text.as_bytes()).ok().map(|it| it.ends(Duration::ZERO))
+        };
+        assert_eq!(deadline("0"), Some(None));
+        assert_eq!(deadline("1e-10"), Some(Some(Duration::from_nanos(1))));
     }
 }
