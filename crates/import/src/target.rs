@@ -271,7 +271,9 @@ fn accepted(connection: &Connection, reply: &Value) -> Outcome<()> {
 /// The failure for an error of the cluster, with the way out if it is full.
 pub(crate) fn refusal(mut why: String) -> Halt {
     if why.contains("OOM") {
-        why += "; raise the limit with `quorate config set max-memory SIZE`";
+        why.truncate(why.trim_end_matches('.').len());
+        why += ". Raise the limit that was reached: `quorate config set max-memory SIZE` for the \
+                nodes, or `quorate quota set` for a namespace";
     }
     Halt::Failed(why)
 }
