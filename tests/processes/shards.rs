@@ -1,6 +1,7 @@
 //! Starts sharded clusters and inspects their shards for the tests in the submodules.
 
 pub(crate) mod backups;
+mod bulk_load;
 mod clients;
 mod front_threads;
 mod import;

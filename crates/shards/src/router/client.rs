@@ -188,7 +188,9 @@ impl Client {
                     part.allow_same_route();
                 }
                 part.hold_for_retry();
-                self.mode = Mode::RecheckPending;
+                if !self.expects_more_rejections(upstream) {
+                    self.mode = Mode::RecheckPending;
+                }
                 return;
             }
             response = Err(Error::moved()).into();
@@ -208,6 +210,19 @@ impl Client {
         if position == 0 {
             self.wake();
         }
+    }
+
+    /// Returns whether the recheck after a rejection on `upstream` can wait for a later response.
+    ///
+    /// A recheck visits the whole queue, and a busy member rejects a long pipeline only a few
+    /// requests at a time, so a recheck after each rejection would take quadratic time. Waiting is
+    /// safe, because no later response is delivered before the held request has been retried. The last
+    /// request in flight does not count, because that request may be a blocking command. Held bytes
+    /// guarantee the periodic recheck, even if the member stops responding.
+    fn expects_more_rejections(&mut self, upstream: UpstreamId) -> bool {
+        self.mode != Mode::Direct
+            && self.held_bytes > 0
+            && self.sessions.find(upstream).is_some_and(|it| it.sent.len() > 1)
     }
 
     /// Handles this client's outstanding requests on an upstream that has closed. Reads are

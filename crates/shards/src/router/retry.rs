@@ -26,7 +26,7 @@ use super::submission::Submission;
 /// | from | event | to |
 /// | --- | --- | --- |
 /// | `Direct` | a part is in flight on a route that has changed or is being split | `Ordered` |
-/// | any | a part is held | `RecheckPending` |
+/// | any | a part is held, except amid the rejections of a pipeline | `RecheckPending` |
 /// | `Ordered` | a response, a route change, or the periodic timeout check | `RecheckPending` |
 /// | `RecheckPending` | the recheck leaves a part that later parts must wait for | `Ordered` |
 /// | `RecheckPending` | the recheck leaves no such part | `Direct` |

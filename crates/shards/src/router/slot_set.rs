@@ -2,7 +2,7 @@
 //! session's requests whose slots overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use quorate_api::namespace::{NamespaceId, SLOTS_ONLY};
@@ -63,16 +63,21 @@ fn ranges(part: &Part) -> Vec<RangeInclusive<u16>> {
     ranges
 }
 
-/// Returns the [`ranges`] of `part` as pairs of a word index and a bit mask.
-fn bits(part: &Part) -> impl Iterator<Item = (usize, u64)> {
+/// Returns the [`ranges`] of `part` as runs of words that have the same bit mask. The words in the
+/// middle of a range form one run, so that a request for all slots is processed at memory speed.
+fn runs(part: &Part) -> impl Iterator<Item = (Range<usize>, u64)> {
     ranges(part).into_iter().flat_map(|range| {
-        let first = usize::from(*range.start());
-        let last = usize::from(*range.end());
-        (first / 64..=last / 64).map(move |index| {
-            let low = first.saturating_sub(index * 64);
-            let high = (last - index * 64).min(63);
-            (index, (u64::MAX << low) & (u64::MAX >> (63 - high)))
-        })
+        let (first, last) = (usize::from(*range.start()), usize::from(*range.end()));
+        let (first_word, last_word) = (first / 64, last / 64);
+        let (first_mask, last_mask) = (u64::MAX << (first % 64), u64::MAX >> (63 - last % 64));
+        if first_word == last_word {
+            return [(first_word..last_word + 1, first_mask & last_mask), (0..0, 0), (0..0, 0)];
+        }
+        [
+            (first_word..first_word + 1, first_mask),
+            (first_word + 1..last_word, u64::MAX),
+            (last_word..last_word + 1, last_mask),
+        ]
     })
 }
 
@@ -110,9 +115,9 @@ impl SlotSet {
         }
         for namespace in namespaces_of(part, &self.layout) {
             let words = self.words.entry(namespace).or_insert_with(|| vec![0; WORDS]);
-            for (index, bits) in bits(part) {
-                if let Some(word) = words.get_mut(index) {
-                    *word |= bits;
+            for (run, mask) in runs(part) {
+                for word in words.get_mut(run).unwrap_or_default() {
+                    *word |= mask;
                 }
             }
         }
@@ -122,7 +127,9 @@ impl SlotSet {
     pub(super) fn overlaps(&self, part: &Part) -> bool {
         let overlaps_in = |namespace| {
             let Some(words) = self.words.get(&namespace) else { return false };
-            bits(part).any(|(index, bits)| words.get(index).is_some_and(|word| word & bits != 0))
+            runs(part).any(|(run, mask)| {
+                words.get(run).unwrap_or_default().iter().any(|word| word & mask != 0)
+            })
         };
         !self.words.is_empty() && namespaces_of(part, &self.layout).into_iter().any(overlaps_in)
     }
