@@ -108,6 +108,7 @@ mod tools;
 mod torture;
 mod tracking;
 mod translation;
+mod unblock;
 mod unix_socket;
 mod upgrade;
 mod users;

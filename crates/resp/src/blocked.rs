@@ -187,6 +187,9 @@ impl Session {
         let is_waiting = waits && self.node.is_waiting();
         self.profile.blocked.set(is_waiting);
         self.profile.in_wait.set(is_waiting);
+        if is_waiting || !waits {
+            self.profile.first_attempt.set(0);
+        }
         if is_waiting {
             self.tap_blocked_command();
         }

@@ -69,6 +69,8 @@ pub(crate) struct Profile {
     pub(crate) blocked: Atomic<bool>,
     /// CLIENT UNBLOCK can end that command.
     pub(crate) in_wait: Atomic<bool>,
+    /// The sequence number of a blocking command that has neither returned nor blocked yet, or 0.
+    pub(crate) first_attempt: Atomic<u64>,
     /// How another connection has ended it.
     pub(crate) unblocked: Atomic<Option<Unblocked>>,
     pub(crate) input_bytes: Atomic<usize>,

@@ -1,18 +1,36 @@
 //! Implements WAIT, WAITAOF and SCRIPT KILL, which are sent to the node as administrative requests,
 //! and CLIENT UNBLOCK.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, CommandId, Reply};
 
 use crate::blocked::Blocked;
+use crate::calls::Counted;
 use crate::decode::integer;
 use crate::error;
-use crate::registry::Unblocked;
+use crate::registry::{Profile, Unblocked};
 use crate::session::{Flow, Session};
 use crate::words::is;
 
 /// The first word of the error after CLIENT UNBLOCK ... ERROR.
 const UNBLOCKED: &str = "UNBLOCKED";
+
+/// How long CLIENT UNBLOCK waits for its target's first attempt, and how often it checks.
+const FIRST_ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(30);
+const FIRST_ATTEMPT_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Ends the wait of `target`, if that client is blocked. Returns the reply to CLIENT UNBLOCK.
+fn unblock(target: &Profile, how: Unblocked) -> Reply {
+    if !target.in_wait.replace(false) {
+        return Reply::Int(0);
+    }
+    target.unblocked.set(Some(how));
+    target.wake();
+    Reply::Int(1)
+}
 
 /// The arguments of WAIT.
 struct WaitArgs {
@@ -73,8 +91,44 @@ impl Session {
         Flow::Done
     }
 
-    /// CLIENT UNBLOCK client-id [TIMEOUT | ERROR].
+    /// Runs CLIENT UNBLOCK inside a transaction, where the command cannot wait.
     pub(crate) fn unblock(&self, args: Args<'_>) -> Result<Reply, Reply> {
+        Ok(self.parse_unblock(args)?.map_or(Reply::Int(0), |(target, how)| unblock(&target, how)))
+    }
+
+    /// Runs CLIENT UNBLOCK once the target's blocking command has either returned or blocked.
+    ///
+    /// A blocking command first looks for an element, which takes a commit. In Redis that attempt
+    /// is instantaneous, so an application that has sent BLPOP expects one CLIENT UNBLOCK to work.
+    pub(crate) fn unblock_after_first_attempt(&mut self, of: Counted, args: Args<'_>) {
+        let (target, how) = match self.parse_unblock(args) {
+            Ok(Some(request)) => request,
+            Ok(None) => return self.reply(Reply::Int(0)),
+            Err(error) => return self.reply(error),
+        };
+        let attempt = target.first_attempt.get();
+        if attempt == 0 {
+            return self.reply(unblock(&target, how));
+        }
+        let clock = Arc::clone(&self.server.env.clock);
+        // A closed connection drops its profile without ending the attempt.
+        let target = Arc::downgrade(&target);
+        let unblocking = async move {
+            let deadline = clock.now() + FIRST_ATTEMPT_WAIT_MAX;
+            loop {
+                clock.sleep(FIRST_ATTEMPT_POLL_INTERVAL).await;
+                let Some(target) = target.upgrade() else { return Ok(Reply::Int(0)) };
+                if target.first_attempt.get() != attempt || clock.now() >= deadline {
+                    return Ok(unblock(&target, how));
+                }
+            }
+        };
+        self.replies.await_told((Box::pin(unblocking), of, self.muted));
+        self.blocked = Blocked::Answers;
+    }
+
+    /// Parses CLIENT UNBLOCK client-id [TIMEOUT | ERROR]. Returns `None` if no client has that ID.
+    fn parse_unblock(&self, args: Args<'_>) -> Result<Option<(Arc<Profile>, Unblocked)>, Reply> {
         let how = match args.get(3) {
             _ if args.len() > 4 => return Err(Reply::syntax()),
             None => Unblocked::Timeout,
@@ -86,13 +140,8 @@ impl Session {
         };
         let id = integer(args.at(2)).ok_or_else(Reply::not_an_integer)?;
         self.server.shared.registry.check_id(id)?;
-        let all = self.server.shared.registry.all();
-        let waiting = all.iter().find(|it| it.id.cast_signed() == id && it.in_wait.replace(false));
-        Ok(Reply::Int(waiting.map_or(0, |profile| {
-            profile.unblocked.set(Some(how));
-            profile.wake();
-            1
-        })))
+        let mut profiles = self.server.shared.registry.all().into_iter();
+        Ok(profiles.find(|it| it.id.cast_signed() == id).map(|target| (target, how)))
     }
 
     /// Ends this connection's WAIT or blocking command. False if the reply is still to come.

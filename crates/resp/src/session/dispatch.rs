@@ -206,6 +206,7 @@ impl Session {
             Id::Client if is(args.at(1), "KILL") && !self.server.fronts.borrow().is_empty() => {
                 self.kill_and_wait(of, args);
             }
+            Id::Client if is(args.at(1), "UNBLOCK") => self.unblock_after_first_attempt(of, args),
             Id::Acl => self.acl(of, args),
             Id::Config if config::sets_shared(args) => self.set_shared(of, args),
             Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
@@ -237,6 +238,7 @@ impl Session {
             self.invalidate_after_wait(spec, args);
             let multi_key = super::tapping::MultiKeyWait::of(self.db, spec, args);
             self.blocked = Blocked::Waiting { ended: None, multi_key };
+            self.profile.first_attempt.set(self.replies.asked);
             return Flow::Done;
         }
         let read = self.track_read(spec, args);
