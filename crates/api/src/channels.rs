@@ -298,6 +298,10 @@ pub trait Subscriber {
     fn unsubscribe(&mut self, topics: &[Topic]);
     /// The next message, in the order of arrival.
     fn take(&mut self) -> Option<Delivery>;
+    /// Returns the size of the messages that [`Subscriber::take`] has yet to return.
+    fn queued_bytes(&self) -> usize {
+        0
+    }
     /// True if the subscriber let too many messages queue up. It receives nothing from then on.
     fn is_cut_off(&self) -> bool;
     /// Wakes `waker` when a message arrives in an empty queue, or when the subscriber is cut off.

@@ -38,6 +38,8 @@ use crate::{audited_writes, error};
 const TURN_COMMANDS_MAX: usize = 1024;
 /// Bytes read in one turn, and bytes of replies added to the output in one turn.
 const TURN_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes of pub/sub messages written in one turn, if the socket accepts them.
+const TURN_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes read ahead while no command may be executed, so that a closed connection is noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// Spans kept between commands; a command with more arguments gives its memory back.
@@ -178,13 +180,17 @@ impl Connection {
         self.finish_turn(&budget);
         let was_paused = self.is_paused_by_output();
         let was_output_full = self.session.replies.is_output_full();
-        let before = self.session.replies.unsent_bytes();
-        let sent = match self.session.poll_send(cx, &mut self.stream) {
+        let mut before = self.session.replies.unsent_bytes();
+        let mut sent = match self.session.poll_send(cx, &mut self.stream) {
             Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
             Poll::Ready(Ok(())) => true,
             Poll::Pending => false,
         };
         self.note_progress(sent, before);
+        if sent && may_have_more && !self.session.is_sending_file() {
+            before += self.write_backlog(cx)?;
+            sent = self.session.replies.unsent_bytes() == 0;
+        }
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
         if sent && self.is_done() {
             ready!(self.poll_reset(cx));
@@ -258,6 +264,30 @@ impl Connection {
             || has_lines
             || (self.session.replies.unsent_bytes() >= UNREAD_BYTES_FREE
                 && !self.session.subscriptions.counts().is_zero())
+    }
+
+    /// Writes a subscriber's queued messages until its socket is full. Returns the number of bytes
+    /// that were added to the output.
+    ///
+    /// Many publishers have a turn between two turns of a subscriber. With one small write per
+    /// turn, the node itself would cause the backlog for which it disconnects the subscriber.
+    #[cold]
+    fn write_backlog(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
+        let mut added = 0;
+        while added < TURN_MESSAGE_BYTES_MAX {
+            self.session.move_messages();
+            let unsent = self.session.replies.unsent_bytes();
+            if unsent == 0 {
+                break;
+            }
+            added += unsent;
+            let sent = self.session.poll_send(cx, &mut self.stream)?.is_ready();
+            self.note_progress(sent, unsent);
+            if !sent {
+                break;
+            }
+        }
+        Ok(added)
     }
 
     /// Executes what has arrived and reads more, until nothing is left to do or the turn is over.
@@ -423,6 +453,8 @@ impl Connection {
         }
         profile.input_bytes.set(self.input.unread().len());
         profile.input_free_bytes.set(self.input.free_bytes());
+        profile.transaction_bytes.set(self.session.transaction_bytes);
+        profile.message_bytes.set(self.session.subscriptions.queued_bytes());
     }
 
     /// True when the connection has nothing left to do.

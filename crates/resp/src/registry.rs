@@ -76,6 +76,10 @@ pub(crate) struct Profile {
     pub(crate) input_bytes: Atomic<usize>,
     pub(crate) input_free_bytes: Atomic<usize>,
     pub(crate) output_bytes: Atomic<usize>,
+    /// The memory of the queued transaction and the watched keys.
+    pub(crate) transaction_bytes: Atomic<usize>,
+    /// The size of the pub/sub messages that wait for space in the output.
+    pub(crate) message_bytes: Atomic<usize>,
     /// Since when its client has read none of its replies.
     pub(crate) stalled: AtomicTime,
     /// Reveals a disconnection to other threads. Set by the client's first blocking pop.
@@ -161,11 +165,12 @@ impl Profile {
         let queued = self.queued.get().map_or(-1, |count| i64::try_from(count).unwrap_or(i64::MAX));
         let (input, free, output) =
             (self.input_bytes.get(), self.input_free_bytes.get(), self.output_bytes.get());
+        let (transaction, messages) = (self.transaction_bytes.get(), self.message_bytes.get());
         format!(
             "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} \
-             psub={} ssub={} multi={queued} qbuf={input} qbuf-free={free} argv-mem=0 multi-mem=0 \
-             rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir={} \
-             resp={} lib-name={} lib-ver={}",
+             psub={} ssub={} multi={queued} qbuf={input} qbuf-free={free} argv-mem=0 \
+             multi-mem={transaction} rbs=0 rbp=0 obl={output} oll=0 omem={messages} tot-mem={} \
+             events=r cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
             self.id,
             self.addr,
             self.laddr,
@@ -176,7 +181,7 @@ impl Profile {
             subscriptions.channels,
             subscriptions.patterns,
             subscriptions.shard_channels,
-            input + free + output,
+            input + free + output + transaction + messages,
             self.command(),
             String::from_utf8_lossy(&self.user.read()),
             self.redirection(),

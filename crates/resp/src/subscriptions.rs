@@ -93,6 +93,12 @@ impl Subscriptions {
         }
     }
 
+    /// Returns the size of the messages that have not been moved to the output yet.
+    #[inline]
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.subscriber.as_ref().map_or(0, |subscriber| subscriber.queued_bytes())
+    }
+
     /// True when the client has left too many messages waiting.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| subscriber.is_cut_off())

@@ -383,6 +383,10 @@ impl Subscriber for LocalSubscriber {
         self.mailbox.take()
     }
 
+    fn queued_bytes(&self) -> usize {
+        self.mailbox.queued_bytes()
+    }
+
     fn is_cut_off(&self) -> bool {
         self.mailbox.is_disconnected()
     }

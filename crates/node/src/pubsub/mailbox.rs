@@ -110,6 +110,11 @@ impl SubscriberQueue {
         self.bytes.get() + self.held.load(Ordering::Relaxed)
     }
 
+    /// Returns the bytes in the subscriber's queue alone.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
     /// Queues a message, or disconnects the subscriber if its unread messages would exceed the
     /// per-subscriber limit. An empty queue accepts a message of any size.
     pub(super) fn push(&self, delivery: Delivery) {

@@ -26,6 +26,9 @@ pub(crate) type Missing = Vec<(usize, Telling)>;
 
 /// The size of a confirmation without the name.
 const CONFIRMATION_BYTES: usize = 64;
+/// This many bytes of a payload count as one copy, so that a publisher's turn ends after 64 KiB.
+/// Longer turns would let a few publishers fill a subscriber's queue before its next turn.
+const BYTES_PER_COPY: usize = 64 * 1024 / TURN_COPIES_MAX;
 
 /// The kind of topic that a command subscribes to or unsubscribes from.
 fn kind(id: Id) -> TopicKind {
@@ -135,6 +138,7 @@ impl Session {
             let text = "No permissions to access a channel";
             return Told::Now(Ok(Reply::error(ErrorCode::NoPerm, text)));
         }
+        let size_in_copies = message.payload.len() / BYTES_PER_COPY;
         let told = self.server.channels().send(message);
         self.server.let_go_if_cut_off(&self.profile);
         let copies = match &told {
@@ -142,7 +146,9 @@ impl Session {
             Told::Now(_) => 0,
             Told::Later(_) => TURN_COPIES_MAX,
         };
-        self.copies = self.copies.saturating_add(copies);
+        if copies > 0 {
+            self.copies = self.copies.saturating_add(copies).saturating_add(size_in_copies);
+        }
         told
     }
 

@@ -493,6 +493,27 @@ fn nothing_is_popped_for_a_client_that_has_gone_however_much_it_sent_behind() {
 }
 
 #[test]
+fn pipelining_publishers_build_no_backlog_for_a_subscriber_whose_socket_has_space() {
+    const PUBLISHERS: usize = 8;
+    const MESSAGES: usize = 300;
+    let mut world = World::new(Options::default());
+    let subscriber = world.connect_with(64 << 20);
+    world.send(subscriber, b"SUBSCRIBE c\r\n");
+    let payload = [b'x'; 10_000];
+    let pipeline = encode(&[b"PUBLISH", b"c", &payload]).repeat(MESSAGES);
+    let publishers = [(); PUBLISHERS].map(|()| world.connect_with(pipeline.len()));
+    for publisher in publishers {
+        world.push_unsettled(publisher, &pipeline);
+    }
+    world.settle();
+
+    let message = encode(&[b"message", b"c", &payload]);
+    assert_eq!(world.receive(subscriber).len(), PUBLISHERS * MESSAGES * message.len());
+    // A publisher's turn ends after 64 KiB, which is seven messages.
+    assert_eq!(world.fake.channels.longest_queue.get(), PUBLISHERS * 7);
+}
+
+#[test]
 fn answers_that_the_channels_give_later_keep_their_places() {
     let commands: &[u8] =
         b"PUBLISH a 1\r\nPING\r\nPUBLISH b 2\r\nGET k\r\nPUBLISH a 3\r\nPUBSUB NUMSUB a\r\n\

@@ -252,6 +252,8 @@ impl quorate_api::Session for FakeSession {
 pub struct FakeChannels {
     /// Answers come later.
     pub is_slow: Cell<bool>,
+    /// The most messages that have ever been queued for one subscriber.
+    pub longest_queue: Cell<usize>,
     key_events: Cell<KeyEvents>,
     listeners: RefCell<Vec<Rc<Listener>>>,
 }
@@ -349,6 +351,8 @@ impl Channels for FakeChannels {
                 };
                 let letter = Delivery { message: Rc::clone(&message), pattern };
                 listener.letters.borrow_mut().push_back(letter);
+                let queued = listener.letters.borrow().len();
+                self.longest_queue.set(self.longest_queue.get().max(queued));
                 listener.wake();
                 count += 1;
             }
