@@ -216,9 +216,9 @@ impl Client {
     ///
     /// A recheck visits the whole queue, and a busy member rejects a long pipeline only a few
     /// requests at a time, so a recheck after each rejection would take quadratic time. Waiting is
-    /// safe, because no later response is delivered before the held request has been retried. The last
-    /// request in flight does not count, because that request may be a blocking command. Held bytes
-    /// guarantee the periodic recheck, even if the member stops responding.
+    /// safe, because no later response is delivered before the held request has been retried. The
+    /// last request in flight does not count, because that request may be a blocking command. Held
+    /// bytes guarantee the periodic recheck, even if the member stops responding.
     fn expects_more_rejections(&mut self, upstream: UpstreamId) -> bool {
         self.mode != Mode::Direct
             && self.held_bytes > 0
