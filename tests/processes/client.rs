@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::{Client, Cmd, Connection, FromRedisValue, RedisError};
 
-/// A node answers within its patience (3 s) or never.
+/// Longer than the 3 s after which a node without a leader rejects a command.
 const LIMIT: Duration = Duration::from_secs(8);
 
 /// What became of a command.

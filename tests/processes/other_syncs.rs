@@ -302,7 +302,7 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
     let strace = attached(&mut cluster, 0, FLUSHER, slow);
     let value = "v".repeat(1 << 20);
     let mut written = 0;
-    until("writes are refused", 2 * LONG, || {
+    let failure = until("a write does not succeed", 2 * LONG, || {
         let key = format!("key{written}");
         match cluster.try_once(0, &["SET", &key, &value]).0 {
             Outcome::Done(_) => {
@@ -334,7 +334,10 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
         (!told).then_some(()).ok_or_else(|| format!("{found:?}"))
     });
     crate::alarms::has_ended(&cluster, "disk-stalled");
-    assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), written + 1);
+    // A write waits for the disk longer than this client waits for the reply.
+    let was_applied = cluster.ask::<bool>(0, &["EXISTS", &format!("key{written}")]);
+    assert!(!(was_applied && matches!(failure, Outcome::NotApplied(_))), "{failure:?}");
+    assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), written + 1 + usize::from(was_applied));
 }
 
 /// Linearizable reads of a lone node, of some thousand keys in turn, as long as `goes_on`: how
