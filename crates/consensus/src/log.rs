@@ -1,7 +1,7 @@
 //! Implements the write-ahead log, which persists the entries, votes and purge points (compaction
 //! indexes) of any number of Raft groups.
 //!
-//! It does not know what an entry means, and does not decide what is committed. It never blocks or
+//! The log does not interpret entries, and does not decide what is committed. It never blocks or
 //! fsyncs on the caller's thread (except in [`Log::open`], [`Log::entries`] and
 //! [`Log::submit_here`]), and never returns bytes with a wrong checksum.
 //!
@@ -70,77 +70,77 @@ use crate::id::{GroupId, Index, Term};
 use index::{GroupIndex, Sink};
 use queue::WriteQueue;
 
-/// The number of a batch; later ones are greater.
+/// Identifies a submitted batch. Tickets increase in the order of submission.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// The result of a batch.
+/// Reports whether a submitted batch has become durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// The batch.
+    /// The ticket that was returned when the batch was submitted.
     pub ticket: Ticket,
-    /// `Ok`: it is durable. Otherwise it may or may not be durable, and the log is closed.
+    /// `Ok` if the batch is durable. After an error the batch may or may not be durable, and the
+    /// log is closed.
     pub result: Result<(), WriteFailure>,
     /// How long the fsync took.
     pub fsync: Duration,
 }
 
-/// What [`Log::open`] found about one group.
+/// The state of one Raft group, as [`Log::open`] recovered it from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupState {
-    /// Term, vote, commit.
+    /// The group's current term, vote and commit index.
     pub hard_state: HardState,
-    /// The purge point.
+    /// The index and term of the last entry that compaction has removed.
     pub purged: (Index, Term),
-    /// The first entry, or where the next one goes.
+    /// The index of the first entry, or of the next entry to be appended if there are no entries.
     pub first: Index,
-    /// The last entry, or the purge point.
+    /// The index of the last entry, or the compaction index if there are no entries.
     pub last: Index,
-    /// The end of the log was cut where entries may have been acknowledged, now or at an earlier
-    /// start.
+    /// Set if this or an earlier recovery has truncated entries that may have been acknowledged.
     pub doubt: Option<Doubt>,
 }
 
-/// Where the end of the log was cut, and why.
+/// Describes where and why recovery has truncated the end of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The segment.
+    /// The path of the truncated segment.
     pub file: PathBuf,
-    /// The first byte that was left out.
+    /// The file offset of the first discarded byte.
     pub offset: u64,
-    /// The reason.
+    /// Why recovery has discarded the bytes.
     pub reason: CutReason,
 }
 
-/// What [`Log::open`] found.
+/// The result of the recovery that [`Log::open`] performs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// Each group that has ever written to this log.
+    /// The state of each group that has ever written to this log.
     pub groups: BTreeMap<GroupId, GroupState>,
-    /// Where the log was cut; mostly nowhere.
+    /// The truncations that recovery has made. Usually empty.
     pub cuts: Vec<Cut>,
 }
 
-/// Figures about the log.
+/// Statistics about the log's disk usage and fsyncs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
-    /// How many files there are, including the spare.
+    /// The number of segment files, including the preallocated spare segment.
     pub segments: u64,
-    /// Their size.
+    /// The total size of the segment files.
     pub bytes: u64,
-    /// Fsyncs of the log since it was opened.
+    /// The number of fsyncs since the log was opened.
     pub fsyncs: u64,
-    /// How long the latest one took.
+    /// The duration of the latest fsync.
     pub fsync_last: Duration,
-    /// 99 of 100 among the latest 256 took at most this long.
+    /// The 99th percentile of the durations of the latest 256 fsyncs.
     pub fsync_p99: Duration,
-    /// Batches that are not durable yet.
+    /// The number of submitted batches that are not durable yet.
     pub in_flight: u64,
-    /// The disk has no space for another segment.
+    /// The disk has no space for another segment, or for a write to a preallocated segment.
     pub disk_full: bool,
 }
 
-/// The durable entries and votes of a node.
+/// The write-ahead log, which stores a node's Raft entries and votes durably.
 #[derive(Debug)]
 pub struct Log {
     groups: BTreeMap<GroupId, GroupIndex>,
@@ -151,7 +151,8 @@ impl Log {
     /// Opens the log in `dir`, or creates it. Blocks.
     ///
     /// # Errors
-    /// Damage, a log of another version, a log that another process has open, or a failing device.
+    /// The log is corrupt, has another format version or is open in another process, the settings
+    /// are invalid, or the device has failed.
     pub fn open(env: &Env, dir: &Path, config: LogConfig) -> Result<(Self, Recovered), LogError> {
         config.checked()?;
         let lock = recovery::lock(env, dir)?;
@@ -184,14 +185,15 @@ impl Log {
         Ok((Self { groups, queue }, recovered))
     }
 
-    /// Takes a batch. Its effect is visible at once, and durable when [`Log::poll_done`] says so.
-    /// Never blocks. A batch with `sync: false` waits for the next one with `sync: true`.
+    /// Queues a batch without blocking. Its effect is visible immediately, and is durable once
+    /// [`Log::poll_done`] returns its ticket. A batch with `sync: false` is normally written
+    /// together with the next batch that has `sync: true`.
     ///
-    /// Ask [`Log::has_space`] before you propose something: a batch without space is accepted all
-    /// the same, and waits until there is some.
+    /// Call [`Log::has_space`] before proposing an entry. This function also accepts a batch for
+    /// which there is no disk space, and that batch waits until space is available.
     ///
     /// # Errors
-    /// Nothing has changed; see [`SubmitError`].
+    /// The batch was rejected and the log is unchanged; see [`SubmitError`].
     pub fn submit(&mut self, batch: LogBatch) -> Result<Ticket, SubmitError> {
         let bytes = batch.bytes();
         self.queue.check(bytes, self.groups.len() + 1)?;
@@ -217,23 +219,23 @@ impl Log {
         submitted
     }
 
-    /// Writes the batches that wait for one with `sync: true`, without waiting for it.
+    /// Starts writing the queued batches even if none of them has `sync: true`. Does not block.
     pub fn flush(&mut self) {
         self.queue.flush();
         while self.queue.step(&mut self.groups) {}
     }
 
-    /// The next batch with a known result, in the order of submission. This also drives the writer:
-    /// call it after every [`Log::submit`] and whenever woken. `Pending` also when no batch is
-    /// left.
+    /// Returns the result of the next completed batch, in the order of submission. This function
+    /// also drives the writer, so call it after every [`Log::submit`] and after every wake-up. It
+    /// returns `Pending` even if no batch is outstanding.
     pub fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<Done> {
         self.queue.wake_with(cx.waker());
         while self.queue.step(&mut self.groups) {}
         self.queue.take_done().map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// How long a write to the disk takes at the moment. A write that hangs counts from its
-    /// beginning.
+    /// Returns the current write latency: the median of recent writes, or the elapsed time of the
+    /// write in progress if that is longer.
     pub fn delay(&self) -> Duration {
         self.queue.delay()
     }
@@ -243,60 +245,59 @@ impl Log {
         self.queue.last_write()
     }
 
-    /// How many batches have no result yet.
+    /// Returns the number of batches that are queued or being written.
     pub fn in_flight(&self) -> usize {
         self.queue.in_flight()
     }
 
-    /// True when an entry with `bytes` of data may be proposed. Then there is allocated space for
-    /// it, for everything that is submitted, for everything that this function has granted since
-    /// the last submission, and for the reserve. On a full disk it returns false, and asks for
-    /// space again from time to time.
+    /// Returns true, and grants the space, if an entry with `bytes` of data may be proposed. The
+    /// preallocated space must hold that entry, all submitted batches, all grants since the last
+    /// submission or poll, and the reserve. On a full disk this function returns false, and
+    /// periodically retries the allocation of a segment.
     pub fn has_space(&mut self, bytes: u64) -> bool {
         while self.queue.step(&mut self.groups) {}
         self.queue.grant(bytes, self.groups.len() + 1)
     }
 
-    /// Asks the log to take at most `bytes` of the disk. Data that will still be written into its
-    /// segments count twice, because they are also stored elsewhere. The log has at least two
-    /// segments in any case, and it shrinks only when it is cut: see [`Log::is_limited`]. The
-    /// smaller the limit, the smaller the segments.
+    /// Sets a soft limit of `bytes` on the log's disk usage. The unwritten space in its segments
+    /// counts twice, because the data written there will also be stored outside the log. The log is
+    /// always allowed two segments, and shrinks only through compaction: see [`Log::is_limited`]. A
+    /// smaller limit results in smaller segments.
     pub fn keep_within(&mut self, bytes: u64) {
         self.queue.keep_within(bytes);
     }
 
-    /// True when the log has reached its limit and gets no new segment until it is cut.
+    /// Returns true if the log has reached its size limit and needs compaction before it can grow.
     pub fn is_limited(&self) -> bool {
         self.queue.is_limited(self.groups.len() + 1)
     }
 
-    /// The size of a segment, unless a batch needs a larger one.
+    /// Returns the size of a new segment, unless a batch needs a larger one.
     pub fn usual_bytes(&self) -> u64 {
         self.queue.usual_bytes()
     }
 
-    /// Its member's part of the limits of the process.
+    /// Returns this Raft member's share of the process-wide resource limits.
     pub fn share(&self) -> crate::Share {
         self.queue.share()
     }
 
-    /// Changes that part, for the segments to come.
+    /// Sets this member's share of the process-wide limits, which scales the size of new segments.
     pub fn keep_to(&mut self, share: crate::Share) {
         self.queue.keep_to(share);
     }
 
-    /// The size of a segment when the log must stay as small as possible.
+    /// Returns the size of a new segment under the tightest limit on the log's disk usage.
     pub fn least_bytes(&self) -> u64 {
         self.queue.least_bytes()
     }
 
-    /// True while a write waits because the disk is full. All later ones wait behind it.
+    /// Returns true while a write awaits a retry because the disk is full. Later writes wait too.
     pub fn is_stuck(&self) -> bool {
         self.queue.is_stuck()
     }
 
-    /// True while the next segment can't be made because this process or this machine has too many
-    /// files open.
+    /// Returns true if the next segment can't be created because too many files are open.
     pub fn is_short_of_files(&self) -> bool {
         self.queue.is_short_of_files()
     }
@@ -306,7 +307,7 @@ impl Log {
         self.queue.is_disk_full()
     }
 
-    /// As [`Log::has_space`], but grants nothing and does not ask for space.
+    /// As [`Log::has_space`], but neither grants space nor requests a larger segment.
     pub fn fits(&self, bytes: u64) -> bool {
         self.queue.fits(bytes, self.groups.len() + 1)
     }
@@ -316,24 +317,25 @@ impl Log {
         self.queue.fits_after(0, bytes, self.groups.len() + 1)
     }
 
-    /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it,
-    /// and for what has just been granted.
+    /// As [`Log::fits`]. If the entry does not fit, this function requests a next segment that is
+    /// large enough for the entry plus the outstanding grants.
     pub fn make_space(&mut self, bytes: u64) -> bool {
         self.queue.make_space(bytes, self.groups.len() + 1)
     }
 
-    /// The largest batch (entries with 64 bytes of header each, padded to eight) that fits.
+    /// Returns the maximum size of a batch. Each entry counts with a 64-byte header, and is padded
+    /// to a multiple of eight bytes.
     pub fn batch_bytes_max(&self) -> u64 {
         self.queue.batch_bytes_max(self.groups.len() + 1)
     }
 
-    /// Why the log is closed, if it is.
+    /// Returns the I/O failure that has closed the log, if any.
     pub fn failure(&self) -> Option<&WriteFailure> {
         self.queue.failure.as_ref()
     }
 
-    /// Durable entries from `low` on and below `high`: at least one, and at most `bytes_max` of
-    /// data. Ends early where the durable ones end. Blocks: see [`Log::reader`].
+    /// Reads the entries in `low..high`, up to `bytes_max` of data but at least one entry. Stops at
+    /// the first entry that is not durable. Blocks; use [`Log::reader`] to read on another thread.
     ///
     /// # Errors
     /// See [`Log::reader`] and [`LogReader::read`].
@@ -374,17 +376,17 @@ impl Log {
         Ok(LogReader { disk, dir: self.queue.dir.clone(), group, wanted })
     }
 
-    /// The first entry, or where the next one goes.
+    /// Returns the index of the group's first entry, or of its next entry if it has no entries.
     pub fn first_index(&self, group: GroupId) -> Index {
         self.groups.get(&group).map_or(Index(1), GroupIndex::first)
     }
 
-    /// The last entry, or the purge point.
+    /// Returns the index of the group's last entry, or its compaction index if it has no entries.
     pub fn last_index(&self, group: GroupId) -> Index {
         self.groups.get(&group).map(|group| group.state.last).unwrap_or_default()
     }
 
-    /// The term at `index`, which is an entry or the purge point.
+    /// Returns the term at `index`, which must be a stored entry or the compaction index.
     pub fn term(&self, group: GroupId, index: Index) -> Option<Term> {
         match self.groups.get(&group) {
             Some(group) => group.term(index),
@@ -392,27 +394,28 @@ impl Log {
         }
     }
 
-    /// The purge point: the last entry that was removed, with its term.
+    /// Returns the purge point: the index and term of the last entry that compaction has removed.
     pub fn purged(&self, group: GroupId) -> (Index, Term) {
         self.groups.get(&group).map(|group| group.state.purged).unwrap_or_default()
     }
 
-    /// Term, vote and commit as last submitted.
+    /// Returns the group's last submitted term, vote and commit index, which may not be durable
+    /// yet.
     pub fn hard_state(&self, group: GroupId) -> HardState {
         self.groups.get(&group).map(|group| group.state.hard).unwrap_or_default()
     }
 
-    /// The doubt about the log's end, if there still is one.
+    /// Returns the highest entry that recovery may have lost, unless that doubt has been resolved.
     pub fn doubt(&self, group: GroupId) -> Option<Doubt> {
         self.groups.get(&group).and_then(|group| group.state.doubt)
     }
 
-    /// Bytes of the entries behind `index`, headers included.
+    /// Returns the total size of the entries after `index`, including their record headers.
     pub fn bytes_since(&self, group: GroupId, index: Index) -> u64 {
         self.groups.get(&group).map_or(0, |group| group.bytes_since(index))
     }
 
-    /// Figures about the log.
+    /// Returns statistics about the log's disk usage and fsyncs.
     pub fn stats(&self) -> LogStats {
         self.queue.stats()
     }

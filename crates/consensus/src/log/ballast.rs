@@ -1,13 +1,13 @@
 //! Manages the ballast file, which reserves disk space. The log truncates this file when the disk
 //! is so full that even a write to a preallocated segment fails.
 //!
-//! A write into allocated space can fail, too. Some file systems share blocks between copies of a
-//! file (after `cp -a` of the data directory, or a snapshot of the volume). A write to a shared
-//! block then needs a new block, and on a full disk there is none. Then no vote could be written,
-//! and no leader elected. So the log keeps a file without content, and empties it in this case. An
-//! empty ballast file means, also at the next start, that the disk is full and that allocated space
-//! can't be relied on. Until the file can be filled again, only votes and similar small records are
-//! written.
+//! Some file systems share blocks between copies of a file (after `cp -a` of the data directory, or
+//! a snapshot of the volume). A write to a shared block needs a new block, so on a full disk it
+//! fails even in preallocated space. The node could then write no vote, and no leader could be
+//! elected. The log therefore keeps a file that only occupies space, and truncates it in this case.
+//! An empty ballast file means, even after a restart, that the disk is full and that preallocated
+//! space is unreliable. Until the file can be refilled, the log writes only votes and similar small
+//! records.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,16 @@ use std::sync::Arc;
 
 use quorate_env::{Disk, OpenMode};
 
-/// No segment has this name, so versions without ballast leave it alone.
+/// The ballast file's name. Older versions ignore the file, because it is not a segment name.
 const FILE: &str = "ballast";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Not made yet: the disk may have been full from the start.
+    /// The ballast file does not exist yet. The disk may have been full from the start.
     Missing,
-    /// The file has its space.
+    /// The ballast file occupies its reserved disk space.
     Full,
-    /// The file has given its space away.
+    /// The ballast file was truncated to free its disk space.
     Empty,
 }
 
@@ -36,7 +36,8 @@ pub(super) struct Ballast {
 }
 
 impl Ballast {
-    /// Finds the ballast in `dir`; `bytes` is its size.
+    /// Determines the state of the ballast file in `dir`. `bytes` is the space that it should
+    /// reserve.
     pub(super) fn find(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
         let state = match disk.exists(&path)? {
@@ -47,7 +48,7 @@ impl Ballast {
         Ok(Self { disk, path, bytes, state })
     }
 
-    /// Creates or fills the file. If that fails, it is left as it was.
+    /// Creates or refills the ballast file. On failure, the file's state is unchanged.
     pub(super) fn fill(&mut self) -> io::Result<()> {
         let mode = if self.state == State::Missing { OpenMode::CreateNew } else { OpenMode::Write };
         let file = self.disk.open(&self.path, mode)?;
@@ -61,11 +62,11 @@ impl Ballast {
         filled
     }
 
-    /// Frees its space.
+    /// Truncates the ballast file to free its disk space.
     pub(super) fn empty(&mut self) -> io::Result<()> {
         let file = self.disk.open(&self.path, OpenMode::Write)?;
         file.set_len(0)?;
-        // Some file systems free the blocks only after this.
+        // Some file systems free the blocks only after an fsync.
         file.sync_all()?;
         self.state = State::Empty;
         Ok(())

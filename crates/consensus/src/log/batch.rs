@@ -8,25 +8,25 @@ use super::record::record_bytes;
 use super::state::State;
 use crate::id::{GroupId, Index, NodeId, Term};
 
-/// One entry. The log knows only its index and term, not what it means.
+/// A Raft log entry. The log interprets only its index and term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its place.
+    /// The entry's index in its group's Raft log.
     pub index: Index,
-    /// The term of the leader that proposed it.
+    /// The term of the leader that proposed the entry.
     pub term: Term,
-    /// Opaque to the log.
+    /// The entry's type, which the log stores without interpreting it.
     pub kind: u8,
-    /// Opaque to the log.
+    /// The entry's payload, which the log stores without interpreting it.
     pub data: Bytes,
 }
 
-/// What Raft must remember besides the entries.
+/// The state that Raft must persist besides the entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The latest term seen.
     pub term: Term,
-    /// The node that this node voted for in that term; zero means none.
+    /// The candidate that this node voted for in `term`, or zero if it has not voted.
     pub vote: NodeId,
     /// The latest entry known to be committed.
     pub commit: Index,
@@ -35,26 +35,28 @@ pub struct HardState {
 /// One group's changes, in the order in which they take effect: reset, entries, hard state, purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogBatch {
-    /// The group.
+    /// The Raft group to which the changes apply.
     pub group: GroupId,
-    /// A snapshot was installed: all entries are removed, and the log continues after this one.
+    /// The index and term of an installed snapshot. All entries are removed, and the log continues
+    /// after this index.
     pub reset_to: Option<(Index, Term)>,
-    /// Entries without gaps. If the log already has an entry at the index of the first one, that
-    /// entry and all later ones are replaced.
+    /// Consecutive entries to append. If the log already has an entry at the first of these
+    /// indexes, that entry and all later entries are replaced.
     pub entries: Vec<LogEntry>,
     /// The new hard state.
     pub hard_state: Option<HardState>,
-    /// Entries up to this one are no longer needed. The term is that of the entry at this index.
+    /// The index and term of the last entry to remove by compaction.
     pub purge: Option<(Index, Term)>,
-    /// The end of the group's log is no longer in doubt, because all voters have reported.
+    /// Clears the group's marker for entries that recovery may have lost, because all voters have
+    /// reported their log positions.
     pub settle_doubt: bool,
-    /// False: nobody waits for this batch, so it may be written together with the next one that
-    /// somebody waits for.
+    /// Whether a caller is waiting for this batch to become durable. If false, the log may defer
+    /// the batch and write it together with the next batch that has `sync: true`.
     pub sync: bool,
 }
 
 impl LogBatch {
-    /// The bytes that the batch takes in a segment.
+    /// Returns the number of bytes that the batch occupies in a segment.
     pub(super) fn bytes(&self) -> u64 {
         let plain = u64::from(self.reset_to.is_some())
             + u64::from(self.hard_state.is_some())
@@ -64,7 +66,7 @@ impl LogBatch {
         plain * record_bytes(0) + entries.sum::<u64>()
     }
 
-    /// Checks that the batch continues a log in `state`.
+    /// Checks that the batch's indexes are in sequence with a log whose current state is `state`.
     pub(super) fn check(&self, state: &State) -> Result<(), SubmitError> {
         let (purged, mut last) = match self.reset_to {
             Some((index, _)) => (index, index),

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::error::LogError;
 use crate::Share;
 
-/// The largest segment: an offset always fits into 32 bits.
+/// The maximum size of a segment. It ensures that an offset always fits into 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// The smallest segment.
+/// The minimum size of a segment.
 pub const SEGMENT_BYTES_MIN: u64 = 4096;
 
 const _: () = assert!(SEGMENT_BYTES_MAX * 3 < u32::MAX as u64);
@@ -15,17 +15,17 @@ const _: () = assert!(SEGMENT_BYTES_MAX * 3 < u32::MAX as u64);
 /// The sizes and limits with which a log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// The size of a segment. At least two are allocated: the one in use and the next one. (A start
-    /// begins with a smaller one. A log that must stay small has smaller ones, too, except for
-    /// batches that need one of this size: see [`super::Log::keep_within`].)
+    /// The size of a segment. The log allocates at least two: the active segment and a spare. The
+    /// first segment after start-up is smaller. A log with a size limit also uses smaller segments,
+    /// unless a batch needs this size: see [`super::Log::keep_within`].
     pub segment_bytes: u64,
-    /// Its part of the process. Its segments usually have that part of their size.
+    /// This Raft member's share of the process-wide limits, which scales the usual segment size.
     pub share: Share,
-    /// The part of the allocated space that new proposals leave free. So on a full disk there is
-    /// still space for votes, terms, commit indexes and purge points. In a small segment it is an
-    /// eighth.
+    /// The preallocated space that new proposals must leave free, so that votes, terms, commit
+    /// indexes and purge points can be written on a full disk. At most an eighth of a segment is
+    /// reserved.
     pub reserve_bytes: u64,
-    /// How long to wait on a full disk before asking for space again.
+    /// How long the log waits on a full disk before it retries an allocation or a write.
     pub retry_after: Duration,
 }
 

@@ -15,9 +15,9 @@ use super::segment::{self, OpenSegment, SegmentName};
 /// Why a segment wasn't created.
 #[derive(Debug)]
 pub(super) enum CreateError {
-    /// There is no space, or too many files are open. Nothing is lost: try again later.
+    /// The disk is full, or too many files are open. No data is lost, and the caller can retry.
     Later(io::Error),
-    /// An fsync or a write failed: the log is poisoned.
+    /// An fsync or a write has failed, so the log must be closed.
     Failed(LogError),
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// A segment of `bytes` that is filled completely.
+    /// Returns the progress of a completely zero-filled segment of `bytes`.
     pub(super) fn whole(bytes: u32) -> Self {
         Self { bytes, filled_bytes: bytes }
     }
@@ -40,9 +40,9 @@ pub(super) struct Draft {
     filled_bytes: u32,
 }
 
-/// What a step leaves.
+/// The result of one zero-filling step.
 pub(super) enum Stepped {
-    /// More steps are needed.
+    /// The segment is only partly filled, and needs more steps.
     Draft(Draft),
     /// The file is allocated, has its header, and is durable.
     Whole(OpenSegment),
@@ -69,7 +69,7 @@ impl Draft {
         Progress { bytes: self.segment.name.bytes, filled_bytes: self.filled_bytes }
     }
 
-    /// Fills the file up to `filled_bytes`, and completes it if that is its end.
+    /// Zero-fills the file up to `filled_bytes`. At the file's end, writes the header and syncs.
     pub(super) fn step(
         mut self,
         disk: &dyn Disk,
@@ -103,11 +103,12 @@ impl Draft {
         }
     }
 
-    /// Frees the space, unless the device has failed.
+    /// Removes the unfinished file to free its space, unless the device has failed. Returns
+    /// `error`.
     fn give_up(self, disk: &dyn Disk, error: CreateError) -> CreateError {
         drop(self.segment.file);
         if let CreateError::Later(_) = error {
-            // If this fails, the next start removes the file.
+            // If the removal fails, recovery removes the file at the next start.
             disk.remove(&self.segment.path).unwrap_or_default();
         }
         error

@@ -9,14 +9,14 @@ use super::record::{Header, Place, Position, RecordKind, record_bytes};
 use super::state::State;
 use crate::id::{GroupId, Index, Term};
 
-/// Bytes of the [`RecordKind::End`] record that closes every write.
+/// The size of the [`RecordKind::End`] record that closes every write.
 pub(super) const END_BYTES: u64 = super::record::HEADER_BYTES as u64;
 
 #[derive(Debug)]
 pub(super) struct Encoder {
     /// Headers, padding and small data, in order.
     arena: Vec<u8>,
-    /// Entry data, each with the length of the arena before it.
+    /// The entries' payloads, each with the offset in `arena` at which it belongs in the output.
     data: Vec<(usize, Bytes)>,
     start: Place,
     mark: Position,
@@ -25,22 +25,22 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    /// A write that starts at `start`; everything before `mark` is durable.
+    /// Begins encoding a write at `start`. Everything before `mark` must already be durable.
     pub(super) fn new(start: Place, mark: Position) -> Self {
         Self { arena: Vec::new(), data: Vec::new(), start, mark, bytes: 0, records: 0 }
     }
 
-    /// Where the next record goes.
+    /// Returns the position at which the next record will be written.
     ///
     /// # Panics
-    /// Beyond 4 GiB; [`super::SEGMENT_BYTES_MAX`] is far below.
+    /// If the offset exceeds 4 GiB. [`super::SEGMENT_BYTES_MAX`] is far below that.
     pub(super) fn place(&self) -> Place {
         let offset = u64::from(self.start.at.offset) + self.bytes;
         let offset = u32::try_from(offset).expect("a segment is smaller than 4 GiB");
         Place { at: Position { segment: self.start.at.segment, offset }, salt: self.start.salt }
     }
 
-    /// Bytes so far.
+    /// Returns the number of bytes encoded so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -73,8 +73,8 @@ impl Encoder {
         for entry in &batch.entries {
             self.entry(group, entry);
         }
-        // Order matters: after the entries, so that a commit index is never found without its
-        // entry.
+        // Write the hard state after the entries, so that recovery never finds a commit index
+        // without its entry.
         if let Some(hard) = batch.hard_state {
             let mut header = Header::new(RecordKind::HardState, group, hard.commit, hard.term);
             header.aux = hard.vote.0;
@@ -88,14 +88,14 @@ impl Encoder {
         }
     }
 
-    /// Adds the record that tells a complete write from a torn one.
+    /// Adds the end record, by which recovery distinguishes a complete write from a torn write.
     pub(super) fn finish(&mut self) {
         let mut header = Header::new(RecordKind::End, GroupId(0), Index(self.records), Term(0));
         header.aux = u64::from(self.start.at.offset);
         self.push(header, &[]);
     }
 
-    /// The parts, in order.
+    /// Returns the buffers for a vectored write, in order.
     pub(super) fn parts(&self) -> Vec<IoSlice<'_>> {
         let mut parts = Vec::with_capacity(2 * self.data.len() + 1);
         let mut from = 0;

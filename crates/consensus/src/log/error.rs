@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::id::{GroupId, Index};
 
-/// What an operator should do about damage. One text, so that all such errors give the same advice.
+/// The advice to the operator that all corruption errors share.
 const REFETCH: &str = "Acknowledged entries may be missing, so the node does not use this log. \
     In a cluster, move the directory aside and let this node fetch its state from its peers; the \
     node does not vote until it has done so. For a single node, restore a backup";
@@ -20,25 +20,25 @@ pub enum LogError {
     Io {
         /// The failed action.
         action: &'static str,
-        /// The file.
+        /// The file on which the action failed.
         file: PathBuf,
         /// The device's error.
         source: io::Error,
     },
-    /// Bytes that were durable are wrong now.
+    /// Data that was durable is now corrupt.
     #[error("{} is damaged at byte {offset}: {what}. {REFETCH}", .file.display())]
     Damage {
         /// The damaged file.
         file: PathBuf,
-        /// The first bad byte.
+        /// The file offset at which the corruption was detected.
         offset: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         what: String,
     },
     /// A file that the manifest names does not exist.
     #[error("{} is listed in the log's manifest but does not exist. {REFETCH}", .file.display())]
     Vanished {
-        /// The file.
+        /// The missing file.
         file: PathBuf,
     },
     /// Another version of Quorate has written the file.
@@ -48,11 +48,11 @@ pub enum LogError {
         .file.display()
     )]
     Version {
-        /// The file.
+        /// The file with the unsupported format.
         file: PathBuf,
-        /// Its format.
+        /// The format version of the file.
         found: u32,
-        /// Our format.
+        /// The format version that this binary supports.
         known: u32,
     },
     /// Another process has the log open.
@@ -64,20 +64,20 @@ pub enum LogError {
     /// The settings contradict each other.
     #[error("log settings: {0}")]
     Config(String),
-    /// An entry below the first one: it was removed, so send a snapshot instead.
+    /// Compaction has removed the requested entry, so the caller must send a snapshot instead.
     #[error("group {group}: entry {index} was purged")]
     Purged {
-        /// The group.
+        /// The Raft group to which the entry belongs.
         group: GroupId,
-        /// The entry.
+        /// The index of the requested entry.
         index: Index,
     },
     /// An entry that is not durable yet (the caller has it in memory), or was never in the log.
     #[error("group {group}: entry {index} is not in the durable log")]
     NotDurable {
-        /// The group.
+        /// The Raft group to which the entry belongs.
         group: GroupId,
-        /// The entry.
+        /// The index of the requested entry.
         index: Index,
     },
 }
@@ -87,13 +87,13 @@ impl LogError {
         Self::Damage { file: file.to_owned(), offset: offset.into(), what: what.into() }
     }
 
-    /// True when durable bytes are wrong or missing: the node may fetch its state from the other
-    /// members.
+    /// Returns true if durable data is corrupt or missing. The node may then fetch its state from
+    /// the other members.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damage { .. } | Self::Vanished { .. })
     }
 
-    /// True for a full disk.
+    /// Returns true if the error was caused by a full disk.
     pub(super) fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
     }
@@ -101,7 +101,7 @@ impl LogError {
 
 /// Adds the file and the action to an [`io::Error`].
 pub(super) trait Context<T> {
-    /// The same result, with `action` and `file`.
+    /// Converts an I/O error into a log error that names `action` and `file`.
     fn at(self, action: &'static str, file: &Path) -> Result<T, LogError>;
 }
 
@@ -111,37 +111,37 @@ impl<T> Context<T> for io::Result<T> {
     }
 }
 
-/// Why a batch was refused. Nothing has changed.
+/// Why the log has rejected a batch. The log is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Larger than [`super::Log::batch_bytes_max`]: it will never fit.
+    /// The batch is larger than [`super::Log::batch_bytes_max`], so it will never fit.
     #[error("the batch of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge {
-        /// What the batch needs.
+        /// The encoded size of the batch.
         bytes: u64,
-        /// What is possible.
+        /// The maximum size of a batch.
         max: u64,
     },
-    /// Entries that don't continue the log: a bug in the caller.
+    /// The batch's indexes are out of sequence with the log, which is a bug in the caller.
     #[error("group {group}: entry {index} is out of sequence with the log")]
     Order {
-        /// The group.
+        /// The Raft group to which the entry belongs.
         group: GroupId,
         /// The first entry out of order.
         index: Index,
     },
-    /// A write or an fsync has failed; stop and restart.
+    /// A write or an fsync has failed, so the node must stop and restart.
     #[error("the log is closed until a restart: {0}")]
     Poisoned(WriteFailure),
 }
 
-/// A failed write or fsync. It is final: only a restart can find out what is on the disk.
+/// A failed write or fsync, which closes the log. Only a restart can determine what is on disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {action}: {message}", .file.display())]
 pub struct WriteFailure {
     /// The failed action.
     pub action: &'static str,
-    /// The file.
+    /// The file on which the action failed.
     pub file: Arc<Path>,
     /// The device's error.
     pub message: Arc<str>,
@@ -162,7 +162,7 @@ impl From<LogError> for WriteFailure {
     }
 }
 
-/// True for a full disk, which is not a failure but a state that passes.
+/// Returns true for a full disk or quota, which the log treats as temporary, not as a failure.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -13,7 +13,8 @@ use super::error::{Context, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
 use super::segment::{self, OpenSegment, SegmentName};
 
-/// It moves to its thread with each job, and returns with the answer.
+/// The file worker, which manages the segment files, the manifest and the ballast file. This value
+/// moves to a worker thread with each job, and moves back with the result.
 pub(super) struct SegmentFiles {
     disk: Arc<dyn Disk>,
     rng: Arc<dyn Rng>,
@@ -22,9 +23,9 @@ pub(super) struct SegmentFiles {
     file: Box<dyn DiskFile>,
     next_id: u64,
     ballast: Ballast,
-    /// The next segment, between two steps.
+    /// The next segment, while it is only partly filled with zeros.
     draft: Option<Draft>,
-    /// The last segment could not be made because too many files are open.
+    /// The last attempt to create a segment failed because too many files are open.
     short_of_files: bool,
 }
 
@@ -34,34 +35,34 @@ impl std::fmt::Debug for SegmentFiles {
     }
 }
 
-/// A list of changes.
+/// The file changes that the file worker makes in one job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Revision {
-    /// Segments that will not grow any more, and their ends.
+    /// The ids and end offsets of segments to seal, because the log no longer appends to them.
     pub(super) seal: Vec<(u64, u32)>,
-    /// Segments that are no longer needed.
+    /// The ids of the segments to remove.
     pub(super) remove: Vec<u64>,
-    /// Nobody waits for the file worker, so it may take its time to remove them.
+    /// No write is waiting for the file worker, so it may throttle the removal of segments.
     pub(super) is_gentle: bool,
-    /// How far the next segment is to be made.
+    /// The size of the next segment, and the offset up to which this job zero-fills it.
     pub(super) create: Option<Progress>,
-    /// The unused segment that the new one replaces.
+    /// The id of an unused spare segment that is too small, and that the new segment replaces.
     pub(super) replaces: Option<u64>,
-    /// What to do about the ballast.
+    /// Whether to refill or empty the ballast file.
     pub(super) ballast: Option<Handling>,
 }
 
-/// What can be done about the ballast.
+/// An operation on the ballast file, which reserves disk space for emergencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handling {
-    /// Fill it, if there is space.
+    /// Create or refill the ballast file, if the disk has space.
     Fill,
-    /// Empty it.
+    /// Truncate the ballast file to free its space.
     Empty,
 }
 
 impl SegmentFiles {
-    /// Takes over `manifest`, which is in `file`.
+    /// Creates the file worker. `file` is the open file from which `manifest` was loaded.
     pub(super) fn new(
         env: &quorate_env::Env,
         dir: PathBuf,
@@ -89,7 +90,7 @@ impl SegmentFiles {
         self.ballast.state
     }
 
-    /// The segment that is begun but not complete.
+    /// Returns the progress of the partly zero-filled next segment, if there is one.
     pub(super) fn draft(&self) -> Option<Progress> {
         self.draft.as_ref().map(Draft::progress)
     }
@@ -105,12 +106,13 @@ impl SegmentFiles {
         &self.manifest.segments
     }
 
-    /// Makes the changes. Returns the new segment, if there is space for one and it is complete.
+    /// Applies `revision`. Returns the new segment, if the disk had space and the segment is
+    /// complete.
     ///
     /// # Errors
-    /// A write or an fsync failed: nobody knows what is on the disk until the next start.
+    /// A write or an fsync has failed. The disk's content is unknown until the next recovery.
     pub(super) fn revise(&mut self, revision: &Revision) -> Result<Option<OpenSegment>, LogError> {
-        // Order matters: a write is waiting for this space.
+        // Empty the ballast file first, because a log write is waiting for its space.
         if revision.ballast == Some(Handling::Empty) {
             self.handle_ballast(Handling::Empty);
         }
@@ -136,25 +138,27 @@ impl SegmentFiles {
             self.seal(&revision.seal);
             self.manifest.segments.retain(|segment| !revision.remove.contains(&segment.id));
             self.store()?;
-            // Order matters: the manifest first, the files later. A crash in between would
-            // otherwise look like damage.
+            // Update the manifest before removing the files. Otherwise a crash in between would
+            // leave a listed segment missing, which recovery reports as corruption.
             self.remove_files(&revision.remove, revision.is_gentle)?;
         }
         let Some(progress) = revision.create else { return Ok(None) };
         let Some(created) = self.create_up_to(progress)? else { return Ok(None) };
-        // Order matters: both in one step, because only the last segment may have no records.
+        // Remove the old spare and add the new one in a single manifest update, because only the
+        // last segment may be without records.
         self.manifest.segments.retain(|segment| revision.replaces != Some(segment.id));
         self.adopt(&created)?;
         self.remove_files(revision.replaces.as_slice(), false)?;
         Ok(Some(created))
     }
 
-    /// Creates a segment that the manifest does not name yet; None when there is no space.
+    /// Creates a segment without adding it to the manifest. Returns `None` if there is no space.
     pub(super) fn create(&mut self, bytes: u32) -> Result<Option<OpenSegment>, LogError> {
         self.create_up_to(Progress::whole(bytes))
     }
 
-    /// Begins or continues the draft. None when it is not complete yet, or there is no space.
+    /// Begins or continues zero-filling the next segment. Returns `None` if the segment is not
+    /// complete yet, or there is no space.
     fn create_up_to(&mut self, progress: Progress) -> Result<Option<OpenSegment>, LogError> {
         let draft = match self.draft.take() {
             Some(draft) => Ok(draft),
@@ -188,7 +192,7 @@ impl SegmentFiles {
         self.store()
     }
 
-    /// Replaces the list of segments, and then removes all files that are not in it.
+    /// Replaces the manifest's list of segments, and then removes all unlisted segment files.
     pub(super) fn replace(&mut self, segments: Vec<SegmentName>) -> Result<(), LogError> {
         self.manifest.segments = segments;
         self.store()?;
@@ -224,7 +228,7 @@ impl SegmentFiles {
             let removed =
                 if is_gentle { self.disk.remove_gently(&path) } else { self.disk.remove(&path) };
             if let Err(error) = removed {
-                // The manifest no longer names it, so the next start removes it.
+                // The manifest no longer lists the file, so the next recovery removes it.
                 tracing::warn!(%error, file = %path.display(), "old log segment not removed");
             }
         }
@@ -232,7 +236,7 @@ impl SegmentFiles {
             return Ok(());
         }
         match self.disk.sync_dir(&self.dir) {
-            // The same holds here.
+            // If a crash undoes the removals, the next recovery removes the unlisted files again.
             Err(error) if is_short_of_files(&error) => Ok(()),
             synced => synced.at("sync directory", &self.dir),
         }

@@ -9,21 +9,22 @@ use super::segment::{SegmentName, Segments};
 use super::state::{Doubt, State};
 use crate::id::{Index, Term};
 
-/// The memory for this many entries is never given back.
+/// The index never shrinks its allocation below this number of entries.
 const SLOTS_KEPT: usize = 1 << 20;
 
-/// One entry. Segment zero means that it was submitted but has no position yet.
+/// The term, size and position of one entry. Segment zero means that the entry was submitted but
+/// has no position yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
-    /// Its term.
+    /// The entry's term.
     pub(super) term: Term,
-    /// Bytes of log before it, counted from an arbitrary start.
+    /// The total size of the group's preceding entries, counted from an arbitrary origin.
     before: u64,
-    /// Its segment.
+    /// The id of the segment that contains the entry.
     segment: u64,
-    /// Its offset there.
+    /// The offset of the entry's record in its segment.
     offset: u32,
-    /// Bytes of data.
+    /// The size of the entry's payload.
     pub(super) data_bytes: u32,
 }
 
@@ -38,12 +39,12 @@ impl Slot {
     }
 }
 
-/// One group.
+/// The in-memory state and entry positions of one Raft group.
 #[derive(Debug)]
 pub(super) struct GroupIndex {
     /// The state after all submitted batches.
     pub(super) state: State,
-    /// The state after all batches that have a position.
+    /// The state after all batches that have been assigned a position in a segment.
     pub(super) placed: State,
     /// The index of the first slot (or of the next entry, when there is none).
     first: Index,
@@ -59,22 +60,22 @@ impl Default for GroupIndex {
 }
 
 impl GroupIndex {
-    /// The first entry, or where the next one goes.
+    /// Returns the index of the first entry, or of the next entry if there are no entries.
     pub(super) fn first(&self) -> Index {
         self.first
     }
 
-    /// Where the next entry goes.
+    /// Returns the index that the next appended entry will have.
     pub(super) fn next(&self) -> Index {
         Index(self.first.0.saturating_add(self.slots.len() as u64))
     }
 
-    /// The entry at `index`.
+    /// Returns the term, size and position of the entry at `index`.
     pub(super) fn get(&self, index: Index) -> Option<&Slot> {
         self.slots.get(usize::try_from(index.0.checked_sub(self.first.0)?).ok()?)
     }
 
-    /// The term at `index`, the purge point included.
+    /// Returns the term at `index`, which must be a stored entry or the compaction index.
     pub(super) fn term(&self, index: Index) -> Option<Term> {
         if index == self.state.purged.0 {
             return Some(self.state.purged.1);
@@ -82,7 +83,7 @@ impl GroupIndex {
         self.get(index).map(|slot| slot.term)
     }
 
-    /// Bytes of the entries behind `index`.
+    /// Returns the total size of the entries after `index`, including their record headers.
     pub(super) fn bytes_since(&self, index: Index) -> u64 {
         if index < self.first {
             return self.bytes_end - self.slots.front().map_or(self.bytes_end, |slot| slot.before);
@@ -90,7 +91,7 @@ impl GroupIndex {
         self.get(index).map_or(0, |slot| self.bytes_end - slot.before - slot.bytes())
     }
 
-    /// The entries at or behind `from`, as a reader needs them.
+    /// Returns the disk locations of the entries that are stored at or after position `from`.
     pub(super) fn at_or_behind(
         &self,
         from: Position,
@@ -102,8 +103,8 @@ impl GroupIndex {
         self.wanted(low, self.next(), u64::MAX, name)
     }
 
-    /// The entries in `low..high`, as a reader needs them: at least one, and at most `bytes_max` of
-    /// data. Ends early at an entry whose segment is unknown.
+    /// Returns the disk locations of the entries in `low..high`, up to `bytes_max` of data but at
+    /// least one entry. Stops at the first entry whose segment is unknown.
     pub(super) fn wanted(
         &self,
         low: Index,
@@ -148,7 +149,7 @@ impl GroupIndex {
         self.slots.push_back(slot);
     }
 
-    /// Adds a batch that was checked and submitted.
+    /// Applies a validated batch to the index. The batch's entries have no position yet.
     pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut Sink<'_>) {
         if let Some((index, _)) = batch.reset_to {
             self.reset(index, sink);
@@ -191,28 +192,28 @@ impl GroupIndex {
             self.first = self.first.next();
             sink.segments.release(slot.segment, sink.batch);
         }
-        // A log that was kept for a member may have been far longer than usual.
+        // Release memory, because a log that was retained for a lagging member may have been huge.
         if self.slots.capacity() > SLOTS_KEPT.max(8 * self.slots.len()) {
             self.slots.shrink_to(SLOTS_KEPT.max(2 * self.slots.len()));
         }
     }
 
-    /// Removes all entries; the next one is the one after `index`.
+    /// Removes all entries. The next entry will have the index after `index`.
     pub(super) fn reset(&mut self, index: Index, sink: &mut Sink<'_>) {
         self.truncate(Index(0), sink);
         self.first = index.next();
     }
 
-    /// Notes that the log may have had entries up to `doubt`. An earlier doubt that reaches further
-    /// stays.
+    /// Records that entries up to `doubt` may have been lost. If a doubt already exists, the higher
+    /// index and the higher term are kept.
     pub(super) fn raise_doubt(&mut self, doubt: Doubt) {
         let known = self.state.doubt.unwrap_or(doubt);
         self.state.doubt =
             Some(Doubt { index: known.index.max(doubt.index), term: known.term.max(doubt.term) });
     }
 
-    /// Takes over a state from the start of a segment. Entries that it does not know were removed.
-    /// Entries that it knows but that we have not read were in segments that no longer exist.
+    /// Applies a state record from the start of a segment, and drops the entries outside that
+    /// state's range. Entries in the range that replay has not seen were in segments since removed.
     pub(super) fn adopt(&mut self, state: State, sink: &mut Sink<'_>) {
         self.purge(state.purged.0, sink);
         self.truncate(state.last.next(), sink);
@@ -223,11 +224,11 @@ impl GroupIndex {
     }
 }
 
-/// Where changes of an index are counted.
+/// The context with which changes to the index update each segment's count of live entries.
 #[derive(Debug)]
 pub(super) struct Sink<'a> {
-    /// The segments with the entries.
+    /// The segments whose counts of live entries are updated.
     pub(super) segments: &'a mut Segments,
-    /// The batch that caused the change.
+    /// The ticket of the batch that caused the change, or zero during recovery.
     pub(super) batch: u64,
 }

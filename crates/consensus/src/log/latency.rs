@@ -4,10 +4,10 @@ use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How many durations are remembered.
+/// The number of recent samples that are kept.
 const REMEMBERED: usize = 256;
 
-/// How many of them count as the latest.
+/// The number of newest samples from which the typical latency is computed.
 const LATELY: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct Latency {
 }
 
 impl Latency {
-    /// Adds a duration.
+    /// Records a sample, and drops the oldest sample if the history is full.
     pub(super) fn note(&mut self, duration: Duration) {
         if self.recent.len() == REMEMBERED {
             self.recent.pop_front();
@@ -29,17 +29,17 @@ impl Latency {
         self.median.take();
     }
 
-    /// How many there were since the start.
+    /// Returns the total number of samples ever recorded.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The latest.
+    /// Returns the newest sample, or zero if there is none.
     pub(super) fn last(&self) -> Duration {
         self.recent.back().copied().unwrap_or_default()
     }
 
-    /// The median of the latest few. A single slow write does not change it much.
+    /// Returns the median of the newest `LATELY` samples, which one slow write barely changes.
     pub(super) fn lately(&self) -> Duration {
         *self.median.get_or_init(|| {
             let mut sorted: Vec<_> = self.recent.iter().rev().take(LATELY).copied().collect();
@@ -48,13 +48,14 @@ impl Latency {
         })
     }
 
-    /// True when the latest few are mostly below `usual`, and all remembered ones below `worst`.
+    /// Returns true if most of the newest `LATELY` samples are below `usual`, and all kept samples
+    /// are below `worst`.
     pub(super) fn is_within(&self, usual: Duration, worst: Duration) -> bool {
         let quick = self.recent.iter().rev().take(LATELY).filter(|took| **took < usual).count();
         quick > LATELY / 2 && self.recent.iter().all(|took| *took < worst)
     }
 
-    /// 99 of 100 remembered durations are not longer than this.
+    /// Returns the 99th percentile of the kept samples.
     pub(super) fn p99(&self) -> Duration {
         let mut sorted: Vec<_> = self.recent.iter().copied().collect();
         sorted.sort_unstable();

@@ -1,11 +1,11 @@
 //! Reads and writes the manifest, a file that lists all segments so that recovery can detect a
 //! missing segment.
 //!
-//! It has two slots of the same size, and each has the complete list. A change is written to one
-//! slot and synced, then to the other and synced. It begins with the slot that was not read at the
-//! start, because a crash may have left that one half written. So at any moment one of them is
-//! whole, and a flipped bit in either does no harm. The file never grows, so it can be changed on a
-//! full disk.
+//! The file has two slots of the same size, and each contains the complete list. A change is
+//! written to one slot and synced, then to the other and synced. The slot that was not loaded at
+//! start-up is written first, because a crash may have left that slot half written. So one slot is
+//! always intact, and a flipped bit in either does no harm. The file never grows, so it can be
+//! updated on a full disk.
 //!
 //! ```text
 //!  0          8     12      16     20      24         32      40     48     52    56
@@ -24,9 +24,9 @@ use super::error::{Context, LogError};
 use super::record::{u32_at, u64_at};
 use super::segment::{FORMAT, SEGMENT_HEADER_BYTES, SegmentName};
 
-/// The manifest's file.
+/// The name of the manifest file.
 pub(super) const MANIFEST: &str = "manifest";
-/// The most segments that there can be.
+/// The maximum number of segments that the manifest can list.
 pub(super) const SEGMENTS_MAX: usize = 1000;
 
 const MAGIC: &[u8; 8] = b"QRMANIF1";
@@ -37,16 +37,16 @@ const _: () = assert!(FIXED_BYTES + SEGMENTS_MAX * SEGMENT_BYTES <= SLOT_BYTES);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
-    /// Grows with each change.
+    /// A version number that increases with each change, and identifies the newer slot.
     pub(super) sequence: u64,
-    /// Ascending by id.
+    /// All segments of the log, sorted by id.
     pub(super) segments: Vec<SegmentName>,
-    /// The slot that was read, which must stay until the other one is durable.
+    /// The slot that was loaded. It must not be overwritten until the other slot is durable.
     pub(super) slot: usize,
 }
 
 impl Manifest {
-    /// The bytes of one slot.
+    /// Encodes the manifest as the content of one slot.
     pub(super) fn encode(&self) -> Vec<u8> {
         let count = u32::try_from(self.segments.len()).unwrap_or(u32::MAX);
         let mut body = Vec::with_capacity(SLOT_BYTES);
@@ -69,7 +69,7 @@ impl Manifest {
         out
     }
 
-    /// Reads a slot; None if it isn't whole.
+    /// Decodes one slot. Returns `None` if the slot is torn or corrupt.
     pub(super) fn decode(file: &Path, slot: &[u8]) -> Result<Option<Self>, LogError> {
         let checked = || {
             let length = u32_at(slot, 12)? as usize;
@@ -156,7 +156,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Replaces the content of a manifest's file, which is open as `handle`.
+    /// Writes and syncs both slots of the manifest file, which is open as `handle`.
     pub(super) fn store(&mut self, handle: &dyn DiskFile, file: &Path) -> Result<(), LogError> {
         self.sequence += 1;
         let slot = self.encode();

@@ -36,56 +36,55 @@ use super::writer::{WriteJob, Writer, Written};
 use super::{Done, LogConfig, Ticket};
 use crate::id::GroupId;
 
-/// When this many bytes of batches are in the queue, they are written even if nobody waits for
-/// them.
+/// Once this many bytes are queued, the batches are written even if none has `sync: true`.
 const LAZY_BYTES_MAX: u64 = 64 * 1024;
 
-/// A write on the caller's thread has at most this size. Beside a larger one there is enough to
-/// apply meanwhile.
+/// The maximum size of a write on the caller's thread. During a larger write, that thread has
+/// enough entries to apply, so it should not block.
 const HERE_BYTES_MAX: u32 = 4 * 1024;
-/// It also needs a disk whose latest writes mostly took less than this.
+/// The caller's thread may write only if most recent writes took less than this time.
 const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
-/// After one write that took this long, the lane writes until that is forgotten.
+/// After a write this slow, only the worker thread writes until that sample leaves the history.
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
 type Groups = BTreeMap<GroupId, GroupIndex>;
 type Answer = (Box<Writer>, Written);
 type Revised = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
 
-/// The writer, or what it is doing.
+/// Holds the log writer while it is idle, or the channel on which a busy writer returns.
 #[derive(Debug)]
 enum WriterState {
-    /// Idle.
+    /// The writer can accept a job.
     Idle(Box<Writer>),
-    /// Writing on its thread.
+    /// The writer is executing a job, and returns on this channel with the result.
     Busy(oneshot::Receiver<Answer>),
-    /// Idle, with a job that failed because the disk is full, and the time to try again.
+    /// The job has failed because the disk is full, and will be retried at the given time.
     Refused(Box<Writer>, Box<WriteJob>, Mono),
-    /// Lost: the log is closed.
+    /// The writer is unavailable, because a failure has closed the log.
     Gone,
 }
 
-/// The file worker, or what it is doing.
+/// Holds the file worker while it is idle, or the channel on which a busy worker returns.
 #[derive(Debug)]
 enum FilesState {
-    /// Idle.
+    /// The file worker can accept a job.
     Idle(Box<SegmentFiles>),
-    /// Working on its thread.
+    /// The file worker is executing a job, and returns on this channel with the result.
     Busy(oneshot::Receiver<Revised>, Asked),
-    /// Lost: the log is closed.
+    /// The file worker is unavailable, because a failure has closed the log.
     Gone,
 }
 
-/// What the file worker was asked for, besides removing unused segments.
+/// Whether the file worker's current job includes creating a segment.
 #[derive(Debug)]
 enum Asked {
     Nothing,
-    /// A new segment, or a step towards it. If there already is a spare that is too small, the new
-    /// one is made in one step and replaces it.
+    /// The job creates a segment, or zero-fills a part of it. The value is the existing spare if
+    /// that is too small; the new segment is then created in one step and replaces it.
     Segment(Option<OpenSegment>),
 }
 
-/// What the queue needs to start.
+/// The recovered state and the directory lock from which the write queue is built.
 pub(super) struct Start {
     pub(super) segments: Segments,
     pub(super) files: SegmentFiles,
@@ -97,11 +96,11 @@ pub(super) struct Start {
 pub(super) struct WriteQueue {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
-    /// All segments.
+    /// The metadata of all segments, including their counts of live entries.
     pub(super) segments: Segments,
-    /// Why the log is closed.
+    /// The I/O failure that has closed the log, if any.
     pub(super) failure: Option<WriteFailure>,
-    /// The caller of the present step lets a write block its thread.
+    /// Whether the current caller allows a short write to run on, and block, its own thread.
     pub(super) may_block: bool,
     clock: Arc<dyn Clock>,
     config: LogConfig,
@@ -110,47 +109,47 @@ pub(super) struct WriteQueue {
     writer: WriterState,
     files: FilesState,
     waker: Waker,
-    /// The segment in use.
+    /// The segment to which the log is appending.
     active: SegmentName,
     /// Where the next write starts.
     tail: Place,
     durable: Position,
-    /// The next segment, ready for use.
+    /// The preallocated segment to which the log switches when the active segment is full.
     spare: Option<OpenSegment>,
-    /// The next segment, while it is being made.
+    /// The progress of zero-filling the next segment, while that segment is incomplete.
     draft: Option<Progress>,
     activity: Activity,
-    /// After a failed attempt: when to ask for a spare again.
+    /// When to retry the creation of a spare segment, if the last attempt has failed.
     spare_retry: Option<Mono>,
-    /// True if the last attempt failed because too many files are open, not because the disk is
-    /// full.
+    /// True if the last attempt to create a segment failed because too many files are open, not
+    /// because the disk is full.
     short_of_files: bool,
     ballast: ballast::State,
-    /// When to try again to fill the ballast.
+    /// The earliest time for the next attempt to refill the ballast file.
     ballast_retry: Option<Mono>,
-    /// Bytes of records that did not fit into any segment: the next segment must have space for
-    /// them. Zero means no special size.
+    /// The size of records that fit into no existing segment, and that the next segment must hold.
+    /// Zero if the usual segment size is sufficient.
     wanted: u64,
-    /// The most that all segments together should take, as far as the log can be cut.
+    /// The soft limit on the total size of all segments. Only compaction can shrink the log.
     bytes_max: u64,
-    /// Segments that are no longer written to, with their ends, until the manifest says so.
+    /// The ids and end offsets of finished segments that the manifest does not yet list as sealed.
     seals: Vec<(u64, u32)>,
     batches: VecDeque<(Ticket, LogBatch, u64)>,
     queued_bytes: u64,
-    /// How many batches in the queue somebody waits for.
+    /// The number of queued batches with `sync: true`.
     awaited: usize,
     flush: bool,
-    /// Bytes that were promised to proposals since the last submission.
+    /// The bytes that `grant` has reserved for proposals since the last submission or poll.
     granted: u64,
-    /// The batches of the write under way.
+    /// The tickets of the batches in the write that is in progress.
     writing: Vec<Ticket>,
-    /// When that write began.
+    /// When the write in progress began.
     writing_since: Option<Mono>,
     done: VecDeque<Done>,
     last_ticket: Ticket,
     settled: Ticket,
     latency: Latency,
-    /// How long whole writes took, including the way to the thread and back.
+    /// The durations of whole writes, including the handoff to the worker thread and back.
     writes: Latency,
 }
 
@@ -234,7 +233,7 @@ impl WriteQueue {
         if bytes > max { Err(SubmitError::TooLarge { bytes, max }) } else { Ok(()) }
     }
 
-    /// Queues a batch that was checked.
+    /// Queues a batch that the caller has already validated.
     pub(super) fn push(&mut self, ticket: Ticket, batch: LogBatch, bytes: u64) {
         self.granted = 0;
         self.awaited += usize::from(batch.sync);
@@ -255,8 +254,8 @@ impl WriteQueue {
         self.done.pop_front()
     }
 
-    /// How long a write takes at the moment. A write that has not ended counts with its time so
-    /// far.
+    /// Returns the median latency of recent writes, or the elapsed time of the write in progress if
+    /// that is longer.
     pub(super) fn delay(&self) -> Duration {
         let under_way = self.writing_since.map(|since| self.clock.now().since(since));
         under_way.unwrap_or_default().max(self.writes.lately())
@@ -270,7 +269,7 @@ impl WriteQueue {
         self.batches.len() + self.writing.len()
     }
 
-    /// Does one step; false when nothing can be done now.
+    /// Collects the results of finished jobs and starts new jobs. Returns false if nothing changed.
     pub(super) fn step(&mut self, groups: &mut Groups) -> bool {
         self.poll_writer() | self.poll_files() | self.write(groups) | self.keep(groups.len() + 1)
     }
@@ -342,10 +341,11 @@ impl WriteQueue {
         true
     }
 
-    /// The file worker has returned, with a new segment or without one.
+    /// Processes the result of a file worker job: a new segment becomes the spare, and a failed
+    /// creation schedules a retry.
     fn take_spare(&mut self, created: Option<OpenSegment>, asked: Asked) {
-        // The spare may have been used while the file worker only removed segments. Then nobody had
-        // asked for a new one.
+        // A job that was not asked for a segment must not count as a failed creation, even if the
+        // log has used up the spare in the meantime.
         let Asked::Segment(outgrown) = asked else { return };
         if self.draft.is_some() {
             self.activity.filled_at = self.clock.now();
@@ -364,7 +364,7 @@ impl WriteQueue {
         self.spare_retry = None;
     }
 
-    /// Starts the next write.
+    /// Starts the next write, or retries one that hit a full disk. Returns true if a write started.
     fn write(&mut self, groups: &mut Groups) -> bool {
         if self.failure.is_some() {
             return false;
@@ -397,7 +397,7 @@ impl WriteQueue {
             && self.writes.is_within(HERE_USUAL_TIME, HERE_WORST_TIME);
         let write = Box::new(move || {
             let written = writer.write(job);
-            // If the log was dropped meanwhile, nobody needs the answer.
+            // If the log was dropped in the meantime, the result is not needed.
             drop(sender.send((writer, written)));
         });
         if is_short { self.write_lane.run_here(write) } else { self.write_lane.submit(write) }
@@ -466,8 +466,8 @@ impl WriteQueue {
         self.tail.at.offset = u32::try_from(offset).unwrap_or(u32::MAX);
     }
 
-    /// Sends the file worker to work if a spare segment is missing or segments are no longer
-    /// needed.
+    /// Starts a file worker job if a spare segment is missing, old segments can be removed, or the
+    /// ballast file must be emptied or refilled. Returns true if a job started.
     fn keep(&mut self, groups: usize) -> bool {
         if self.failure.is_some() || !matches!(self.files, FilesState::Idle(_)) {
             return false;
@@ -498,7 +498,8 @@ impl WriteQueue {
             self.segments.0.remove(id);
         }
         let asked = if create.is_some() {
-            // The size of a draft was chosen earlier, and may be too small for what is wanted.
+            // Keep `wanted` if a partly filled segment is being continued: its size was chosen
+            // earlier, and may be too small.
             if self.draft.is_none() {
                 self.wanted = 0;
             }

@@ -14,12 +14,12 @@ use crate::exact::read_exact;
 use crate::id::{GroupId, Index, Term};
 use crate::planted::{self, Planted};
 
-/// Records with a smaller gap between them are read together, including the gap.
+/// Records that are at most this far apart are fetched with one read, which includes the gap.
 const GAP_BYTES: u32 = 4096;
-/// Records are read in parts of about this size.
+/// The maximum size of one read, unless a single record is larger.
 const PIECE_BYTES: u32 = 4 * 1024 * 1024;
 
-/// Where to find an entry.
+/// Identifies an entry to read, and its location on disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) index: Index,
@@ -53,8 +53,8 @@ impl LogReader {
     /// Reads and checks the entries. Blocks.
     ///
     /// # Errors
-    /// [`LogError::Purged`] when the entries were removed meanwhile, [`LogError::Damage`] when a
-    /// byte is wrong, or the device's error.
+    /// [`LogError::Purged`] if the entries' segment was removed in the meantime,
+    /// [`LogError::Damage`] if a record is corrupt, or the device's error.
     pub fn read(&self) -> Result<Vec<LogEntry>, LogError> {
         let mut entries = Vec::with_capacity(self.wanted.len());
         let mut rest = self.wanted.as_slice();
@@ -106,7 +106,7 @@ impl LogReader {
     }
 }
 
-/// How many of the first elements of `wanted` to read at once.
+/// Returns how many entries at the front of `wanted` can be fetched with one read.
 fn run_length(wanted: &[Wanted]) -> usize {
     let Some(first) = wanted.first() else { return 0 };
     let together = |pair: &&[Wanted]| match pair {

@@ -9,30 +9,30 @@
 //! ```
 //!
 //! Integers are little-endian. The header's checksum covers the segment's id and salt, the record's
-//! offset and bytes 4..64. So bytes that were meant for another place are never accepted, and
-//! nobody can forge a record inside a value without knowing the salt. The data's checksum is in the
-//! header, so it needs no salt of its own. Data is padded with zeros to a multiple of eight.
+//! offset and bytes 4..64. So a record that was written for another position is never accepted, and
+//! a client can't forge a record inside a value without knowing the salt. The data's checksum is in
+//! the header, so it needs no salt of its own. Data is padded with zeros to a multiple of eight.
 
 use crate::id::{GroupId, Index, Term};
 
-/// Bytes of a header.
+/// The size of a record header.
 pub(super) const HEADER_BYTES: u32 = 64;
 /// Records start at multiples of this.
 pub(super) const ALIGN: u32 = 8;
 
-/// A byte in the log: an offset in a segment. Sorted in the order of the log.
+/// A byte position in the log, as a segment and an offset. Positions sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     /// The segment's id; zero is before all segments.
     pub(super) segment: u64,
-    /// The offset in its file.
+    /// The byte offset in the segment's file.
     pub(super) offset: u32,
 }
 
-/// Where a record is. The checksum of its header depends on this.
+/// A record's position and its segment's salt, both of which the header's checksum covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// The position.
+    /// The record's segment and offset.
     pub(super) at: Position,
     /// The segment's salt.
     pub(super) salt: u64,
@@ -42,19 +42,20 @@ pub(super) struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(super) enum RecordKind {
-    /// An entry. It replaces an earlier entry with the same index, and all entries behind that.
+    /// A Raft entry. It replaces any existing entries at the same or a higher index.
     Entry = 1,
-    /// Term, vote (aux) and commit (index).
+    /// A Raft hard state. The header's `aux` field holds the vote, and `index` the commit index.
     HardState = 2,
-    /// Entries up to index are no longer needed; term is the term of the entry there.
+    /// A compaction of all entries up to the header's `index`. `term` is the term of that entry.
     Purge = 3,
     /// A snapshot has replaced all entries: the log continues after (index, term).
     Reset = 4,
-    /// Everything that a group's other records said before, at the start of a segment.
+    /// A group's complete state apart from its entries, repeated at the start of each segment.
     State = 5,
-    /// The end of one write: count (index) records since the offset in aux.
+    /// Marks the end of one write. The header's `index` field holds the number of records before
+    /// this one in the write, and `aux` the offset at which the write starts.
     End = 6,
-    /// The end of the log is no longer in doubt.
+    /// Clears the group's marker for entries that recovery may have lost.
     Settled = 7,
 }
 
@@ -73,19 +74,19 @@ impl RecordKind {
     }
 }
 
-/// A record without its data.
+/// The fixed-size header that precedes each record's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// The record's kind.
     pub(super) kind: RecordKind,
-    /// The entry's kind, opaque here; zero in other records.
+    /// The entry's type, which the log does not interpret. Zero in records that are not entries.
     pub(super) entry_kind: u8,
     /// The record's group; zero in [`RecordKind::End`].
     pub(super) group: GroupId,
     pub(super) index: Index,
     pub(super) term: Term,
     pub(super) aux: u64,
-    /// Bytes of data, without padding.
+    /// The size of the record's data, without padding.
     pub(super) data_bytes: u32,
     /// The data's checksum.
     pub(super) data_crc: u32,
@@ -94,7 +95,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// A header without data, to be filled in.
+    /// Creates the header of a record without data. The caller sets any other fields.
     pub(super) fn new(kind: RecordKind, group: GroupId, index: Index, term: Term) -> Self {
         Self {
             kind,
@@ -109,7 +110,7 @@ impl Header {
         }
     }
 
-    /// The header's bytes at `place`.
+    /// Encodes the header, with a checksum that is valid only at `place`.
     pub(super) fn encode(&self, place: Place) -> [u8; HEADER_BYTES as usize] {
         let mut out = [0; HEADER_BYTES as usize];
         let fields: [&[u8]; 14] = [
@@ -139,7 +140,7 @@ impl Header {
         out
     }
 
-    /// The header at the start of `bytes`, if it is complete and was written for `place`.
+    /// Decodes the header at the start of `bytes`, if it is intact and was written for `place`.
     pub(super) fn decode(bytes: &[u8], place: Place) -> Option<Self> {
         let bytes = bytes.get(..HEADER_BYTES as usize)?;
         // Cheap tests first: a search for headers calls this at every eighth byte of a segment.
@@ -169,18 +170,18 @@ impl Header {
     }
 }
 
-/// Bytes of a record with `data_bytes` of data, padding included.
+/// Returns the size of a record with `data_bytes` of data, including its header and padding.
 pub(super) fn record_bytes(data_bytes: u64) -> u64 {
     let align = u64::from(ALIGN);
     u64::from(HEADER_BYTES) + data_bytes.div_ceil(align) * align
 }
 
-/// The little-endian number at `at`.
+/// Reads the little-endian `u32` at offset `at`.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// The little-endian number at `at`.
+/// Reads the little-endian `u64` at offset `at`.
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }

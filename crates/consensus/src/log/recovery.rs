@@ -1,16 +1,16 @@
 //! Recovers the log from its files at start-up, and makes it writable again.
 //!
-//! 1. The manifest lists the segments. Sealed ones must be valid to their end. For the others,
-//!    [`classify_end`] finds their end, and whether it is clean, torn, in doubt or damaged.
+//! 1. The manifest lists the segments. Sealed segments must be valid up to their recorded end. For
+//!    the others, [`classify_end`] determines whether the end is clean, torn, in doubt or damaged.
 //! 2. [`Replay`] turns the records into one index and one state per group.
-//! 3. Records without a durable mark may exist only in the page cache (after kill -9, or after a
-//!    failed fsync whose pages count as clean), so reading them proves nothing. They are written
-//!    again to a new segment, fsynced, and read back, because the only other copy is removed next.
-//!    On a full disk they are written to the same place instead: the bytes are the same, so a crash
-//!    does no harm.
-//! 4. The manifest is replaced: old segments are sealed where their durable part ends, and the new
-//!    one is added. A crash before that changes nothing: the same recovery runs again. Only then
-//!    are files removed that the manifest does not list.
+//! 3. Records after the highest durable mark may exist only in the page cache (after kill -9, or
+//!    after a failed fsync whose pages count as clean), so reading them proves nothing. Recovery
+//!    copies them to a new segment, fsyncs it, and reads it back, because the only other copy is
+//!    removed next. On a full disk, recovery rewrites them in place instead, which is crash-safe
+//!    because the bytes are the same.
+//! 4. Recovery replaces the manifest: old segments are sealed where their durable part ends, and
+//!    the new segment is added. After a crash before this point, the same recovery runs again. Only
+//!    then does recovery remove the files that the manifest does not list.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -39,22 +39,22 @@ use crate::id::GroupId;
 /// The size of a segment is a multiple of this.
 const ROUND_BYTES: u64 = 4096;
 
-/// The first segment of a start has space for this part of a usual one. So nothing is refused even
-/// if the disk is so slow that the file worker needs seconds for a spare segment.
+/// The first segment after start-up has `1 / FIRST_PART` of the usual size free for new writes. So
+/// no write is rejected even if a slow disk needs seconds to create a spare segment.
 const FIRST_PART: u64 = 4;
 
-/// A log that is ready.
+/// The state of a recovered log that is ready for writes.
 #[derive(Debug)]
 pub(super) struct Opened {
     pub(super) replay: Replay,
     pub(super) files: SegmentFiles,
-    /// The segment to continue with, and where.
+    /// The segment to append to. `tail` is the offset of the next write in that segment.
     pub(super) active: OpenSegment,
     pub(super) tail: u32,
     pub(super) cuts: Vec<Cut>,
 }
 
-/// Takes the lock that keeps other processes away.
+/// Creates `dir` if necessary, and locks it so that no other process can open the log.
 pub(super) fn lock(env: &Env, dir: &Path) -> Result<Box<dyn DirLock>, LogError> {
     env.disk.create_dir_all(dir).at("create directory", dir)?;
     let file = dir.join("lock");
@@ -102,7 +102,8 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, 
     recovery.finish()
 }
 
-/// Segments above all listed ones must never have been used. Otherwise the manifest is an old copy.
+/// Checks that no segment with a higher id than the listed segments has been used. Such a segment
+/// would mean that the manifest is an outdated copy.
 fn check_unnamed(
     disk: &dyn Disk,
     dir: &Path,
@@ -130,14 +131,14 @@ struct Recovery<'a> {
     config: &'a LogConfig,
     sealed: Vec<SegmentName>,
     open: Vec<SegmentName>,
-    /// What was read from the open segments.
+    /// The records that were read from each unsealed segment.
     walks: Vec<Walk>,
     /// Everything before this position is certainly durable.
     durable: Position,
     cuts: Vec<Cut>,
     replay: Replay,
     files: SegmentFiles,
-    /// Reused for each segment.
+    /// The read buffer, which is reused for each segment.
     buffer: Vec<u8>,
 }
 
@@ -146,7 +147,7 @@ impl Recovery<'_> {
         segment::path(self.dir, id)
     }
 
-    /// Steps 1 and 2.
+    /// Reads and validates all segments, and replays their records (steps 1 and 2 of recovery).
     fn read(&mut self) -> Result<(), LogError> {
         for name in self.sealed.clone() {
             let walk = self.walk(&name)?;
@@ -220,7 +221,7 @@ impl Recovery<'_> {
         self.cuts.push(Cut { file, offset: u64::from(walk.stop), reason });
     }
 
-    /// Steps 3 and 4.
+    /// Rewrites the records that may not be durable, and replaces the manifest (steps 3 and 4).
     fn finish(mut self) -> Result<Opened, LogError> {
         let from = self.rewrite_from()?;
         let (active, tail, from) = match self.rewrite(from)? {
@@ -247,9 +248,9 @@ impl Recovery<'_> {
         Ok(Opened { replay, files, active, tail, cuts })
     }
 
-    /// The position from which records are written again. That is the first one without a durable
-    /// mark. If the open segments contain little, it is their start, so that a node that restarts
-    /// often does not collect small segments.
+    /// Returns the position from which records are rewritten, which is normally the highest durable
+    /// mark. If the unsealed segments contain little data, they are rewritten completely, so that a
+    /// node that restarts often does not accumulate small segments.
     fn rewrite_from(&self) -> Result<Position, LogError> {
         let Some(first) = self.open.first() else { return Ok(Position::default()) };
         let start = first.start().at;
@@ -274,7 +275,8 @@ impl Recovery<'_> {
         Ok(self.durable)
     }
 
-    /// The open segments with records below `from`, sealed there.
+    /// Returns the unsealed segments that have records before `from`, each sealed after those
+    /// records.
     fn sealed_by(&self, from: Position) -> impl Iterator<Item = SegmentName> {
         self.open.iter().zip(&self.walks).filter_map(move |(name, walk)| {
             let below = Position { segment: name.id, offset: walk.stop }.min(from);
@@ -283,8 +285,8 @@ impl Recovery<'_> {
         })
     }
 
-    /// Writes the groups' states and all entries at or behind `from` to a new segment; None when
-    /// there is no space.
+    /// Writes the groups' states and all entries at or after `from` to a new segment. Returns the
+    /// segment and its end offset, or `None` if the disk has no space.
     fn rewrite(&mut self, from: Position) -> Result<Option<(OpenSegment, u32)>, LogError> {
         let mut groups = Vec::new();
         for (id, group) in &self.replay.groups {
@@ -318,9 +320,9 @@ impl Recovery<'_> {
         Ok(Some((segment, tail)))
     }
 
-    /// Order matters: the old copy is removed next. A device may have put the new one somewhere
-    /// else without an error. The next start would then find nothing, and take that for a write
-    /// that never happened.
+    /// Verifies the rewritten records before their old copy is removed. A device may misdirect a
+    /// write without reporting an error. The next recovery would then find no records, and conclude
+    /// that the write never happened.
     fn read_back(&self, segment: &OpenSegment, encoder: &Encoder) -> Result<(), LogError> {
         let parts = encoder.parts();
         let written: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
@@ -328,13 +330,13 @@ impl Recovery<'_> {
         let file = file.at("open segment", &segment.path)?;
         let mut read = vec![0; written.len()];
         let offset = u64::from(segment.name.start().at.offset);
-        // Otherwise the kernel would answer from its cache, not the device.
+        // Evict the file from the page cache, so that the read comes from the device.
         file.forget_copies();
         read_exact(&*file, &mut read, offset).at("read segment", &segment.path)?;
         if read == written {
             return Ok(());
         }
-        // Not damage: all old copies are still there, and the next start tries again.
+        // Don't report corruption: the old copies still exist, and the next start tries again.
         Err(LogError::Io {
             action: "verify written data (the device returned different bytes)",
             file: segment.path.clone(),
@@ -359,9 +361,9 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Creates a segment for at least `need` bytes. It has some extra space for writes before the
-    /// file worker has brought a spare; on a full disk it has none. It never has the usual size,
-    /// because the start would have to wait until all of it is filled with zeros.
+    /// Creates a segment of at least `need` bytes. Unless the disk is full, the segment has extra
+    /// space for the writes that arrive before the file worker has created a spare. The usual size
+    /// is avoided, because start-up would have to wait until the whole segment is zero-filled.
     fn segment_for(&mut self, need: u64) -> Result<Option<OpenSegment>, LogError> {
         let size = |bytes: u64| {
             let rounded = bytes.next_multiple_of(ROUND_BYTES);
@@ -371,7 +373,7 @@ impl Recovery<'_> {
         if let Some(segment) = self.files.create(larger)? {
             return Ok(Some(segment));
         }
-        // The unused spare takes more space than is needed.
+        // The disk is full. Remove the unused spare segment to free its space, and try again.
         let empty = |walk: &&Walk| !walk.has_content() && walk.tail.nonzero_end.is_none();
         let empty: Vec<u64> = self.walks.iter().filter(empty).map(|walk| walk.segment).collect();
         let names = self.files.segments().to_vec();
@@ -384,8 +386,8 @@ impl Recovery<'_> {
         Ok(None)
     }
 
-    /// On a full disk: writes the records without a durable mark again, in the same place. Records
-    /// that must be added fit into the reserve.
+    /// Rewrites the records after the highest durable mark in place, because the disk has no space
+    /// for a new segment. Any additional records fit into the segment's reserve.
     fn write_in_place(&mut self) -> Result<(OpenSegment, u32), LogError> {
         let full = |file: &Path| LogError::Io {
             action: "write log (free some disk space and start again)",
@@ -424,7 +426,8 @@ impl Recovery<'_> {
         self.cuts.iter().any(|cut| cut.reason == CutReason::InDoubt)
     }
 
-    /// The records to write behind those of `walk` before the log continues there.
+    /// Encodes the records that must follow those of `walk` before the log appends to that segment:
+    /// the groups' states if entries are in doubt, and an end record if one is needed.
     fn additions(&self, name: &SegmentName, walk: &Walk) -> Encoder {
         let mut added = Encoder::new(name.place(walk.stop), self.durable);
         if self.in_doubt() {
@@ -439,7 +442,7 @@ impl Recovery<'_> {
         added
     }
 
-    /// Frees the space behind the end of sealed segments.
+    /// Truncates the files of the `sealed` segments to free the space after their last record.
     fn give_back(&self, sealed: &[SegmentName]) {
         for name in sealed {
             let path = self.path(name.id);
@@ -456,9 +459,9 @@ impl Recovery<'_> {
     }
 }
 
-/// Overwrites a torn record with zeros, its header last. If a crash interrupts this, the rest is
-/// still a torn record. (Records in doubt are not overwritten: they are the only evidence until the
-/// groups' states are durable.)
+/// Overwrites a torn record with zeros. The header is cleared last, so that after a crash the
+/// remainder still looks like a torn record. Records in doubt must not be cleared, because they are
+/// the only evidence of lost entries until the groups' states are durable.
 fn clear(file: &dyn DiskFile, from: u32, to: u32) -> std::io::Result<()> {
     let behind_header = from.saturating_add(HEADER_BYTES);
     for (from, to) in [(behind_header, to), (from, to.min(behind_header))] {

@@ -12,15 +12,15 @@ use crate::id::{GroupId, NodeId};
 
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    /// The groups so far.
+    /// The state and index of each group, rebuilt from the records replayed so far.
     pub(super) groups: BTreeMap<GroupId, GroupIndex>,
-    /// Their segments; the caller adds the names.
+    /// Each segment's count of live entries. The caller inserts a segment before replaying it.
     pub(super) segments: Segments,
 }
 
 impl Replay {
-    /// Adds all records of a segment. Returns the offset and the reason if one contradicts the
-    /// others.
+    /// Replays all records of a segment. If a record contradicts earlier records, returns its
+    /// offset and the reason.
     pub(super) fn walk(&mut self, walk: &Walk) -> Result<(), (u32, &'static str)> {
         for record in &walk.records {
             self.record(walk.segment, record).map_err(|what| (record.offset, what))?;
@@ -87,13 +87,14 @@ impl Replay {
         Ok(())
     }
 
-    /// Remembers what was cut in doubt.
+    /// Marks each group that may have lost acknowledged entries in the truncated records, and
+    /// restores the terms and votes from the surviving headers.
     pub(super) fn doubt(&mut self, lost: &Lost) {
         for group in lost.seen.keys() {
             self.groups.entry(*group).or_default();
         }
         for (id, group) in &mut self.groups {
-            // A vote behind the cut is still a promise.
+            // A truncated vote may already have been sent to the candidate, so it remains binding.
             if let Some((term, vote)) = lost.votes.get(id) {
                 let hard = &mut group.state.hard;
                 if *term > hard.term || (*term == hard.term && hard.vote == NodeId(0)) {
@@ -111,12 +112,12 @@ impl Replay {
             let index = seen.reach(last, lost.missing);
             let mut term = seen.term.max(last_term);
             if index > seen.index {
-                // The term of the missing entries is not known. But the node had heard of it, so it
-                // can't be higher.
+                // The term of the missing entries is unknown. The node had seen that term, so it
+                // can't be higher than the node's current term.
                 term = term.max(group.state.hard.term);
             }
-            // An entry of a later term replaces all entries from its index on, even if those were
-            // more.
+            // A lost entry of a later term matters even at a lower index, because it had replaced
+            // all entries from that index on.
             if index > last || seen.term > last_term {
                 group.raise_doubt(Doubt { index: index.max(last.next()), term });
             }
@@ -124,7 +125,7 @@ impl Replay {
     }
 
     /// Corrects the hard states to match the entries. A torn write may have kept entries of a new
-    /// term without the hard state that follows them, and a cut may have removed committed entries.
+    /// term without the hard state that follows them, and truncation may remove committed entries.
     pub(super) fn normalize(&mut self) {
         for group in self.groups.values_mut() {
             let last = group.state.last;

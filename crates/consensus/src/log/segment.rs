@@ -16,9 +16,9 @@ use quorate_env::DiskFile;
 use super::error::LogError;
 use super::record::{Place, Position, u32_at, u64_at};
 
-/// The format of segments and manifest.
+/// The format version of segment files and of the manifest.
 pub(super) const FORMAT: u32 = 1;
-/// Bytes before the first record.
+/// The size of a segment's header, which precedes the first record.
 pub(super) const SEGMENT_HEADER_BYTES: u32 = 64;
 
 const MAGIC: &[u8; 8] = b"QRLOGSEG";
@@ -27,28 +27,28 @@ const SUFFIX: &str = ".log";
 /// A segment's id, salt and size, as in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentName {
-    /// Never used twice; later segments have higher ids.
+    /// The segment's id. Ids are never reused, and later segments have higher ids.
     pub(super) id: u64,
-    /// Random; part of every checksum in the file.
+    /// A random value that is included in the checksum of every record header in the segment.
     pub(super) salt: u64,
     /// The file's size.
     pub(super) bytes: u32,
-    /// Where its records end; None while it may still grow.
+    /// The offset at which the segment's records end, or `None` until the segment is sealed.
     pub(super) end: Option<u32>,
 }
 
 impl SegmentName {
-    /// The place of the first record.
+    /// Returns the position of the segment's first record, together with the segment's salt.
     pub(super) fn start(&self) -> Place {
         self.place(SEGMENT_HEADER_BYTES)
     }
 
-    /// The place at `offset`.
+    /// Returns the position at `offset` in this segment, together with the segment's salt.
     pub(super) fn place(&self, offset: u32) -> Place {
         Place { at: Position { segment: self.id, offset }, salt: self.salt }
     }
 
-    /// The header of its file.
+    /// Encodes the header of the segment's file.
     pub(super) fn header(&self) -> [u8; SEGMENT_HEADER_BYTES as usize] {
         let mut out = [0; SEGMENT_HEADER_BYTES as usize];
         let mut body = [0; SEGMENT_HEADER_BYTES as usize - 12];
@@ -74,7 +74,7 @@ impl SegmentName {
     }
 }
 
-/// Id and salt in a segment's header; None when it isn't valid.
+/// Returns the id and salt from a segment's header, or `None` if the header is invalid.
 pub(super) fn read_header(file: &Path, bytes: &[u8]) -> Result<Option<(u64, u64)>, LogError> {
     let numbers = || {
         let body = bytes.get(12..SEGMENT_HEADER_BYTES as usize)?;
@@ -91,12 +91,12 @@ pub(super) fn read_header(file: &Path, bytes: &[u8]) -> Result<Option<(u64, u64)
     }
 }
 
-/// The file of a segment.
+/// Returns the path of the file of segment `id`.
 pub(super) fn path(dir: &Path, id: u64) -> PathBuf {
     dir.join(format!("{id:016x}{SUFFIX}"))
 }
 
-/// The id in a file's name.
+/// Parses the segment id from a file name. Returns `None` if the file is not a segment.
 pub(super) fn id_of(name: &str) -> Option<u64> {
     let hex = name.strip_suffix(SUFFIX).filter(|hex| hex.len() == 16)?;
     u64::from_str_radix(hex, 16).ok()
@@ -104,11 +104,11 @@ pub(super) fn id_of(name: &str) -> Option<u64> {
 
 /// An open segment, ready to be written to.
 pub(super) struct OpenSegment {
-    /// Its name.
+    /// The segment's id, salt and size.
     pub(super) name: SegmentName,
-    /// Its path.
+    /// The path of the segment's file.
     pub(super) path: PathBuf,
-    /// Its file.
+    /// The open handle of the segment's file.
     pub(super) file: Box<dyn DiskFile>,
 }
 
@@ -118,19 +118,20 @@ impl std::fmt::Debug for OpenSegment {
     }
 }
 
-/// What the running log knows about a segment.
+/// The in-memory metadata that determines when a segment can be removed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// Its name.
+    /// The segment's id, salt and size.
     pub(super) name: SegmentName,
-    /// How many entries in it are still part of some group's log.
+    /// The number of entries in the segment that are still part of some group's log.
     pub(super) live: u64,
-    /// The batch that removed the last of them. Until that batch is durable, the segment must stay.
+    /// The ticket of the latest batch that removed an entry in this segment. The segment must be
+    /// kept until that batch is durable.
     pub(super) dead_since: u64,
 }
 
 impl Segment {
-    /// A segment without known entries.
+    /// Creates the metadata of a segment that has no live entries yet.
     pub(super) fn new(name: SegmentName) -> Self {
         Self { name, live: 0, dead_since: 0 }
     }
@@ -146,12 +147,12 @@ impl Segments {
         self.0.insert(name.id, Segment::new(name));
     }
 
-    /// The name of segment `id`.
+    /// Returns the id, salt and size of segment `id`.
     pub(super) fn name(&self, id: u64) -> Option<SegmentName> {
         self.0.get(&id).map(|segment| segment.name)
     }
 
-    /// Counts an entry in segment `id` (zero: it has no segment yet).
+    /// Counts one more live entry in segment `id`. Id zero means that the entry has no segment yet.
     pub(super) fn retain(&mut self, id: u64) {
         if let Some(segment) = self.0.get_mut(&id) {
             segment.live += 1;
@@ -166,10 +167,11 @@ impl Segments {
         }
     }
 
-    /// The oldest segments, as long as nothing in them is needed. They have no live entry. Their
-    /// states are repeated in a later segment, which is durable because `durable` is in it. Only a
-    /// prefix may be removed: an old segment may have entries that a later one has replaced, and
-    /// without the later one they would come back.
+    /// Returns the ids of the oldest segments that can be removed. Such a segment has no live
+    /// entry, and its group states are repeated in a later segment, which is durable because it
+    /// contains `durable`. `settled` is the ticket of the last durable batch. Only a prefix may be
+    /// removed, because removing a later segment would resurrect the older entries that it has
+    /// replaced.
     pub(super) fn dead_prefix(&self, durable: Position, settled: u64) -> Vec<u64> {
         let dead = |segment: &&Segment| {
             segment.live == 0 && segment.dead_since <= settled && segment.name.id < durable.segment

@@ -6,35 +6,35 @@ use super::batch::{HardState, LogBatch};
 use super::record::{Header, RecordKind, u64_at};
 use crate::id::{GroupId, Index, NodeId, Term};
 
-/// Bytes of data in a [`RecordKind::State`] record.
+/// The payload size of a [`RecordKind::State`] record.
 pub(super) const STATE_BYTES: usize = 40;
 
-/// The log was cut where entries may have been durable and acknowledged.
+/// Records that recovery has truncated entries that may have been durable and acknowledged.
 ///
-/// The node must vote only for logs that reach (`term`, `index`), until a leader has brought its
-/// own log up to `index` or all voters have reported.
+/// The node must vote only for candidates whose log reaches (`term`, `index`), until a leader has
+/// replicated up to `index` to this node or all voters have reported their log positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The highest entry that may have been lost.
     pub index: Index,
-    /// Its term, or the highest that the node had heard of.
+    /// The term of that entry or, if it is unknown, the highest term that the node had seen.
     pub term: Term,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
-    /// Term, vote, commit.
+    /// The group's current term, vote and commit index.
     pub(super) hard: HardState,
-    /// The last entry that was purged, or (0, 0).
+    /// The index and term of the last entry that compaction has removed, or (0, 0).
     pub(super) purged: (Index, Term),
-    /// The last entry, or the purge point.
+    /// The index of the last entry, or the compaction index if there are no entries.
     pub(super) last: Index,
-    /// The doubt about the log's end, if there is one.
+    /// The highest entry that recovery may have lost, until that doubt is resolved.
     pub(super) doubt: Option<Doubt>,
 }
 
 impl State {
-    /// The log continues after `to`.
+    /// Applies an installed snapshot, so that the log is empty and continues after `to`.
     pub(super) fn reset(&mut self, to: (Index, Term)) {
         self.purged = to;
         self.last = to.0;
@@ -42,13 +42,13 @@ impl State {
         self.passed(to.0);
     }
 
-    /// An entry was appended. Earlier entries at this index and behind it are gone.
+    /// Records an appended entry, which replaces any existing entries at or after `index`.
     pub(super) fn append(&mut self, index: Index) {
         self.last = index;
         self.passed(index);
     }
 
-    /// Entries up to `to` may be removed.
+    /// Advances the compaction index to `to`, unless it is already there or higher.
     pub(super) fn purge(&mut self, to: (Index, Term)) {
         if to.0 > self.purged.0 {
             self.purged = to;
@@ -56,7 +56,7 @@ impl State {
         }
     }
 
-    /// Applies all of a batch.
+    /// Applies every change in `batch` to the state.
     pub(super) fn apply(&mut self, batch: &LogBatch) {
         if let Some(to) = batch.reset_to {
             self.reset(to);
@@ -75,12 +75,12 @@ impl State {
         }
     }
 
-    /// A leader has brought the log up to `index`.
+    /// Clears the doubt if `index`, up to which a leader has replicated, reaches the doubted entry.
     fn passed(&mut self, index: Index) {
         self.doubt = self.doubt.filter(|doubt| doubt.index > index);
     }
 
-    /// The header and data of the state's record.
+    /// Encodes the state as the header and payload of a state record.
     pub(super) fn record(&self, group: GroupId) -> (Header, [u8; STATE_BYTES]) {
         let doubt = self.doubt.map_or((0, 0), |doubt| (doubt.index.0, doubt.term.0));
         let numbers = [self.hard.commit.0, self.purged.0.0, self.purged.1.0, doubt.0, doubt.1];

@@ -1,34 +1,34 @@
 //! Keeps the log's last disk block in memory, so that the next write can consist of whole blocks.
 //!
 //! The log is written once, and read again only after a restart or for a member that has fallen
-//! behind. So its writes bypass the page cache, which would copy each write and then write it back
-//! during the sync: that costs more processor time, and the write is durable later. A write without
-//! the cache must consist of whole blocks. So the last block of each write is written again with
-//! the next one; its durable part does not change.
+//! behind. So its writes use direct I/O. The page cache would copy each write and then write it
+//! back during the sync, which costs CPU time and delays durability. Direct I/O requires whole
+//! blocks, so each write rewrites the last block of the previous write, without changing that
+//! block's durable bytes.
 
 use std::io::{self, IoSlice};
 
 use quorate_env::{BLOCK_BYTES, Blocks, DiskFile};
 
-/// The most blocks that are written at once.
+/// The maximum number of blocks in one write call.
 const BLOCKS_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct LastBlock {
-    /// The end of the last write, if it succeeded.
+    /// The file offset at which the last successful write ended, or `None` if it is unknown.
     end: Option<u64>,
-    /// The last block, up to that end.
+    /// The content of the last block, up to the offset `end`.
     last: Vec<u8>,
     blocks: Blocks,
 }
 
 impl LastBlock {
-    /// For a log whose end is not known yet.
+    /// Creates an empty cache. The first write loads the last block from the file.
     pub(super) fn new() -> Self {
         Self { end: None, last: Vec::with_capacity(BLOCK_BYTES), blocks: Blocks::new(BLOCKS_MAX) }
     }
 
-    /// The next write goes to another file.
+    /// Invalidates the cached block, because the next write goes to another file.
     pub(super) fn forget(&mut self) {
         self.end = None;
     }
@@ -61,7 +61,8 @@ impl LastBlock {
         if filled > 0 {
             file.write_blocks(&self.blocks, at)?;
         }
-        // Only now, because a write that failed on a full disk is repeated at the same place.
+        // Update the cache only after success, because a write that failed on a full disk is
+        // retried at the same offset.
         self.last.clear();
         let last = filled / BLOCK_BYTES * BLOCK_BYTES..filled;
         self.last.extend_from_slice(self.blocks.filled().get(last).unwrap_or_default());
@@ -69,7 +70,7 @@ impl LastBlock {
         Ok(())
     }
 
-    /// Makes sure that `last` has the bytes before `start` in its block.
+    /// Loads the part of the block before offset `start` into `last`, unless it is already cached.
     fn recall(&mut self, file: &dyn DiskFile, start: u64) -> io::Result<()> {
         if self.end == Some(start) {
             return Ok(());
@@ -120,7 +121,7 @@ mod tests {
             padded.resize(expected.len().next_multiple_of(block), 0);
             assert_eq!(content(&*file), padded, "behind {len} bytes");
         }
-        // The same place again, and an earlier one, as after a failed write.
+        // Write at the same offset again, and at an earlier offset, as after a failed write.
         for start in [expected.len() - 1, expected.len() - 1, 10] {
             expected.truncate(start);
             expected.extend([9; 20]);

@@ -13,12 +13,12 @@
 //! | anything else, and a whole block of it is missing | in doubt |
 //! | anything else | damage |
 //!
-//! A checksum alone can't tell a flipped bit from a torn write, but the end record can: every write
-//! that was fsynced has one. One flipped bit breaks one record. If it breaks the last entry, the
-//! end record is still behind it. If it breaks the end record, no entry is missing. When the power
-//! fails, any subset of the *blocks* of the last write may be lost, in any order. A lost block
-//! reads as zeros. But the disk may also have lost a block that was durable. Nobody can tell these
-//! two cases apart, so the log reports a doubt.
+//! A checksum alone can't distinguish a flipped bit from a torn write, but the end record can,
+//! because every fsynced write has one. One flipped bit corrupts one record. If that record is the
+//! last entry, the end record still follows it. If it is the end record, no entry is missing. When
+//! the power fails, any subset of the *blocks* of the last write may be lost, in any order. A lost
+//! block reads as zeros. But the disk may also have lost a block that was durable. Recovery can't
+//! distinguish these two cases, so it reports the end of the log as in doubt.
 
 use std::collections::BTreeMap;
 
@@ -26,32 +26,34 @@ use super::record::{HEADER_BYTES, Header, Position, RecordKind};
 use super::walk::{BLOCK_BYTES, Walk};
 use crate::id::{GroupId, Index, NodeId, Term};
 
-/// Why the end of the log was cut.
+/// Why recovery has truncated the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CutReason {
-    /// A write that never ended, and so was never fsynced: no acknowledged entry is lost.
+    /// The last write is incomplete, so it was never fsynced and no acknowledged entry is lost.
     Torn,
-    /// A write with missing blocks: most likely it was never fsynced, but that can't be proven.
+    /// Blocks of the last write are missing. It was probably never fsynced, but that is not
+    /// certain.
     InDoubt,
 }
 
-/// What is known about the entries that were cut in doubt.
+/// Describes the truncated records of a write that may have been acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lost {
-    /// For each group with a header that is still there.
+    /// The truncated entries of each group for which at least one record header has survived.
     pub(super) seen: BTreeMap<GroupId, CutEntries>,
-    /// Votes whose header is still there.
+    /// Each group's highest term and vote in the truncated records whose headers have survived.
     pub(super) votes: BTreeMap<GroupId, (Term, NodeId)>,
-    /// Records without even a header: each group may have lost this many more than are seen.
+    /// The number of records whose headers are lost. Any group may have lost this many entries in
+    /// addition to those in `seen`.
     pub(super) missing: Missing,
 }
 
-/// How many records are missing without a header.
+/// The number of truncated records whose headers are lost too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missing {
-    /// The number is known from the record that ends the write.
+    /// The exact number, computed from the record count in the write's end record.
     Counted(u64),
-    /// At least this many. The end record is missing too, so most likely the write never ended.
+    /// A lower bound. The end record is missing too, so the write probably never completed.
     Some(u64),
 }
 
@@ -61,41 +63,42 @@ impl Default for Missing {
     }
 }
 
-/// What headers behind the cut say about a group's entries.
+/// Summarizes one group's truncated entries, based on the record headers that have survived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CutEntries {
-    /// The entry at which the log was cut, if its header is there.
+    /// The index of the entry at the truncation point, if that entry's header has survived.
     pub(super) first: Option<Index>,
-    /// The highest entry that a header names.
+    /// The highest entry index in any surviving header.
     pub(super) index: Index,
-    /// The highest term of an entry.
+    /// The highest term of a truncated entry or snapshot reset.
     pub(super) term: Term,
-    /// How many entries.
+    /// The number of truncated entries whose headers have survived.
     pub(super) entries: u64,
 }
 
-/// The state of the log's end.
+/// The classification of the end of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing was cut.
+    /// The segment ends with a valid record, so nothing is truncated.
     Clean,
-    /// Cut without a message.
+    /// An incomplete write is truncated. It was never fsynced, so no acknowledged entry is lost.
     Torn,
-    /// Cut, and the node must not vote as if there had been no more entries.
+    /// A write that may have been acknowledged is truncated. The node must vote as if it still had
+    /// the lost entries.
     InDoubt(Lost),
 }
 
-/// Damage: where, and what.
+/// The position and description of corruption that prevents recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Damage {
     /// The segment and the first bad byte.
     pub(super) at: Position,
-    /// What is wrong.
+    /// A description of the corruption.
     pub(super) what: &'static str,
 }
 
-/// Judges the segments that are not sealed, in order. Everything before `durable` is certainly
-/// durable: it is the highest of the marks and seals.
+/// Classifies the end of each unsealed segment, in order. Everything before `durable` is known to
+/// be durable, because it is the highest of all durable marks and ends of sealed segments.
 pub(super) fn classify_end(walks: &[Walk], durable: Position) -> Result<Vec<Verdict>, Damage> {
     let last = walks.iter().rposition(Walk::has_content).unwrap_or(0);
     let mut verdicts = Vec::with_capacity(walks.len());
@@ -114,8 +117,8 @@ pub(super) fn classify_end(walks: &[Walk], durable: Position) -> Result<Vec<Verd
     Ok(verdicts)
 }
 
-/// Judges a segment with later ones: it must end exactly where the first write in the next one
-/// says.
+/// Classifies a segment that is followed by segments with records. The segment must end exactly at
+/// the durable mark of the first write in the next segment.
 fn followed(walk: &Walk, later: &[Walk]) -> Result<Verdict, Damage> {
     let at = Position { segment: walk.segment, offset: walk.stop };
     let named =
@@ -134,7 +137,8 @@ fn tail(walk: &Walk, at: Position) -> Result<Verdict, Damage> {
         None => at.offset.checked_add(HEADER_BYTES),
     };
     let stops_inside = reach.is_some_and(|reach| nonzero_end <= reach);
-    // If the header is all zeros, this is not a torn write: a write starts with its first byte.
+    // The write is torn only if nothing follows the invalid record. An all-zero header with data
+    // after it is not a torn write, because a write starts with its first byte.
     if tail.behind.is_empty() && stops_inside {
         return Ok(Verdict::Torn);
     }
@@ -157,7 +161,7 @@ fn lost(walk: &Walk) -> Lost {
     lost
 }
 
-/// How many records have lost even their header. One block may contain several small ones.
+/// Counts the records whose headers are lost too. One lost block may contain several small records.
 fn missing(walk: &Walk) -> Missing {
     let tail = &walk.tail;
     let ends = || tail.behind.iter().filter(|header| header.kind == RecordKind::End);
@@ -172,8 +176,8 @@ fn missing(walk: &Walk) -> Missing {
     Missing::Counted(written.saturating_sub(valid + seen))
 }
 
-/// How many records may be missing when only the last part of a header is left. It belongs to the
-/// record that ended the write, and its first part was in the missing block.
+/// Estimates the number of lost records if only the last part of a header has survived. That header
+/// belongs to the write's end record, and its first part was in the lost block.
 fn before_fragment(walk: &Walk) -> u64 {
     let tail = &walk.tail;
     let Some(end) = tail.nonzero_end.filter(|_| tail.behind.is_empty()) else { return 0 };
@@ -211,13 +215,14 @@ impl Lost {
 }
 
 impl CutEntries {
-    /// The highest entry that may have been lost; the log now ends at `last`.
+    /// Returns the highest index that may have been lost. `last` is the last index after
+    /// truncation.
     pub(super) fn reach(&self, last: Index, missing: Missing) -> Index {
         // The entries of one write are consecutive.
         let before = self.first.map_or(last, Index::prev);
         let follow = |count: u64| Index(before.0 + self.entries + count);
         match missing {
-            // Except when a snapshot has replaced the earlier entries.
+            // The indexes jump ahead if a snapshot has replaced the earlier entries.
             Missing::Counted(count) if self.index > follow(count) => Index(self.index.0 + count),
             Missing::Counted(count) | Missing::Some(count) => self.index.max(follow(count)),
         }

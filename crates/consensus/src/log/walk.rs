@@ -5,50 +5,50 @@ use super::record::{ALIGN, HEADER_BYTES, Header, Place, Position, RecordKind};
 use super::state::State;
 use crate::planted::{self, Planted};
 
-/// Disks keep or lose a write in blocks of at least this size.
+/// The smallest unit in which a disk persists or loses the parts of a write.
 pub(super) const BLOCK_BYTES: u32 = 512;
 
-/// A valid record and where it is.
+/// A valid record and its offset in the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Located {
-    /// Its offset.
+    /// The record's offset in the segment.
     pub(super) offset: u32,
-    /// Its header.
+    /// The record's header.
     pub(super) header: Header,
-    /// Its data, if it is a [`RecordKind::State`].
+    /// The decoded group state, if the record is a [`RecordKind::State`].
     pub(super) state: Option<State>,
 }
 
-/// The content of a segment.
+/// The result of scanning one segment's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Walk {
     /// The segment's id.
     pub(super) segment: u64,
-    /// Consecutive valid records.
+    /// The consecutive valid records from the start of the segment.
     pub(super) records: Vec<Located>,
-    /// Where they end.
+    /// The offset at which the consecutive valid records end.
     pub(super) stop: u32,
-    /// What is behind them.
+    /// Describes the bytes after the consecutive valid records.
     pub(super) tail: Remainder,
 }
 
-/// What is behind the valid records of a segment.
+/// Describes the bytes after a segment's consecutive valid records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remainder {
-    /// The header at that place, if it is valid. Then its data is not.
+    /// The header of the first invalid record, if only that record's data is invalid.
     pub(super) broken: Option<Header>,
-    /// Valid headers further on.
+    /// The valid headers that were found after the first invalid record.
     pub(super) behind: Vec<Header>,
-    /// Where the last byte that isn't zero ends; None when all bytes are zero.
+    /// The offset after the last nonzero byte, or `None` if all remaining bytes are zero.
     pub(super) nonzero_end: Option<u32>,
-    /// Some block of the missing part is all zero. A lost write leaves that, a flipped bit does
-    /// not.
+    /// The invalid range contains an all-zero block, which indicates a lost write rather than a
+    /// flipped bit.
     pub(super) lost_block: bool,
 }
 
 impl Walk {
-    /// Reads `bytes`, a segment's file, from `start` on. `end` is where its records must end, if
-    /// known.
+    /// Scans `bytes`, the content of a segment file, from `start`. `end` is the offset at which the
+    /// records must end, if the segment is sealed.
     pub(super) fn new(bytes: &[u8], start: Place, end: Option<u32>) -> Self {
         let limit = end.unwrap_or_else(|| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
         let bytes = bytes.get(..limit as usize).unwrap_or(bytes);
@@ -76,7 +76,7 @@ impl Walk {
         Self { segment: start.at.segment, records, stop: place.at.offset, tail }
     }
 
-    /// The durable marks in all valid headers.
+    /// Returns, for each valid header, the position up to which the log was durable at its write.
     pub(super) fn marks(&self) -> impl Iterator<Item = Position> {
         let records = self.records.iter().map(|record| record.header.mark);
         let tail = self.tail.behind.iter().chain(&self.tail.broken).map(|header| header.mark);
@@ -127,8 +127,8 @@ fn last_nonzero(bytes: &[u8]) -> Option<usize> {
     bytes.get(..bytes.len() - skipped)?.iter().rposition(|byte| *byte != 0)
 }
 
-/// True when `missing` touches a block that is all zero. The first block counts from the start of
-/// `missing` on.
+/// Returns true if the range `missing` overlaps an all-zero block. In the first block, only the
+/// bytes from the start of the range are checked.
 fn lost_block(bytes: &[u8], missing: std::ops::Range<u32>) -> bool {
     let mut from = missing.start;
     while from < missing.end {
@@ -147,7 +147,7 @@ fn header_at(bytes: &[u8], place: Place) -> Option<Header> {
     Header::decode(bytes.get(place.at.offset as usize..)?, place)
 }
 
-/// True when the entry at `place` is the last thing in `bytes`. Only a planted bug asks.
+/// Returns true if only zeros follow the entry at `place`. Used only by a bug that tests inject.
 fn is_torn_entry(bytes: &[u8], place: Place, header: &Header) -> bool {
     let end = Remainder::look(bytes, place).nonzero_end.unwrap_or(0);
     let last =
@@ -155,7 +155,7 @@ fn is_torn_entry(bytes: &[u8], place: Place, header: &Header) -> bool {
     last && header.kind == RecordKind::Entry
 }
 
-/// The record of `header`, if its data is complete, too.
+/// Returns the record that `header` begins, if the record's data is complete and valid too.
 fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<Located> {
     let data = bytes.get((offset + HEADER_BYTES) as usize..)?;
     let data = data.get(..header.data_bytes as usize)?;

@@ -17,8 +17,8 @@ use super::state::State;
 use super::tail::LastBlock;
 use crate::id::GroupId;
 
-/// It moves to its thread with each job, and returns with the answer. So there is
-/// never a second write under way, and no lock.
+/// Appends to the active segment. This value moves to a worker thread with each job, and moves back
+/// with the result, which rules out concurrent writes without a lock.
 pub(super) struct Writer {
     file: Box<dyn DiskFile>,
     path: PathBuf,
@@ -26,7 +26,7 @@ pub(super) struct Writer {
     bytes: u32,
     tail: LastBlock,
     clock: Arc<dyn Clock>,
-    /// Keeps other processes away as long as this one could write.
+    /// The directory lock, which excludes other processes for as long as this writer can write.
     _lock: Box<dyn DirLock>,
 }
 
@@ -36,18 +36,18 @@ impl std::fmt::Debug for Writer {
     }
 }
 
-/// One write.
+/// The records that the writer stores with one write and one fsync.
 #[derive(Debug)]
 pub(super) struct WriteJob {
-    /// The segment to continue with, if it is a new one.
+    /// The new segment to switch to before writing, if the batches don't fit into the active one.
     pub(super) rotate: Option<OpenSegment>,
     /// The groups' states, for the start of a new segment.
     pub(super) heads: Vec<(GroupId, State)>,
-    /// The batches.
+    /// The batches to write, in the order of submission.
     pub(super) batches: Vec<LogBatch>,
-    /// Where it starts.
+    /// The position of the write's first record.
     pub(super) start: Place,
-    /// Where it ends.
+    /// The offset in the segment at which the write ends.
     pub(super) end: u32,
     /// Everything before this position is durable.
     pub(super) mark: Position,
@@ -56,23 +56,23 @@ pub(super) struct WriteJob {
 /// The result of a write.
 #[derive(Debug)]
 pub(super) enum Written {
-    /// It is durable; the fsync took this long.
+    /// The write is durable. The value is the duration of the fsync.
     Synced(Duration),
-    /// The disk was full, although the space was allocated. Nothing is lost: the same bytes may be
-    /// written to the same place again.
+    /// The disk was full, although the space was preallocated. No data is lost, and the job can be
+    /// retried at the same position.
     Full(Box<WriteJob>),
-    /// Nobody knows what is on the disk.
+    /// The write or the fsync has failed, so the disk's content is unknown.
     Failed(WriteFailure),
 }
 
 impl Writer {
-    /// A writer that continues in `segment`.
+    /// Creates a writer that appends to `segment`.
     pub(super) fn new(segment: OpenSegment, clock: Arc<dyn Clock>, lock: Box<dyn DirLock>) -> Self {
         let OpenSegment { path, file, name } = segment;
         Self { file, path, bytes: name.bytes, tail: LastBlock::new(), clock, _lock: lock }
     }
 
-    /// Does `job`.
+    /// Encodes, writes and fsyncs the records of `job`.
     pub(super) fn write(&mut self, mut job: Box<WriteJob>) -> Written {
         if let Some(segment) = job.rotate.take() {
             (self.file, self.path, self.bytes) = (segment.file, segment.path, segment.name.bytes);

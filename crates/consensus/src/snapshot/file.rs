@@ -6,7 +6,7 @@
 //! 0 u32 | crc32c u32 of the trailer | chunks u64 | bytes u64
 //! ```
 //!
-//! All numbers are little endian. The header has group, index, term and the configuration.
+//! All numbers are little-endian. The header contains the group, index, term and configuration.
 
 mod reader;
 
@@ -25,13 +25,13 @@ pub use self::reader::{PieceReader, SnapshotReader};
 
 const MAGIC: &[u8; 8] = b"QUORSNAP";
 const FORMAT: u32 = 1;
-/// Bytes of a full chunk.
+/// The size of every chunk's content, except for the last chunk.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The largest length of a chunk. A damaged length above this is not believed.
+/// The maximum length of a chunk. The reader treats a greater length as corruption.
 const CHUNK_BYTES_MAX: usize = CHUNK_BYTES;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// A file that is being made is synced after each so many bytes. Otherwise it would reach the
-/// device all at once, and the log would wait behind it.
+/// The writer syncs the snapshot file each time it has written this many bytes. Otherwise the whole
+/// file would reach the device at once, and stall the log's writes.
 const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// Why a snapshot can't be read or written.
@@ -40,30 +40,30 @@ pub enum SnapshotError {
     /// The device failed, or is full.
     #[error("{file}: {source}")]
     Io {
-        /// Which file.
+        /// The name of the affected file.
         file: String,
-        /// What the device said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Another version has written the file.
+    /// Another version of Quorate has written the file in an unsupported format.
     #[error(
         "{file}: the snapshot has format {found}, but this version supports format {FORMAT}; use \
          the version that wrote it"
     )]
     Version {
-        /// Which file.
+        /// The name of the affected file.
         file: String,
-        /// Its format.
+        /// The format version of the file.
         found: u32,
     },
     /// A checksum or a count is wrong. Nothing in the file may be used.
     #[error("{file}: damaged at byte {offset}: {what}")]
     Damage {
-        /// Which file.
+        /// The name of the affected file.
         file: String,
-        /// Where.
+        /// The file offset at which the corruption was detected.
         offset: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         what: &'static str,
     },
 }
@@ -91,8 +91,8 @@ fn failed(path: &Path, source: io::Error) -> SnapshotError {
 }
 
 impl SnapshotStore {
-    /// The snapshots in `dir`, which is created if missing. Files that a crash left unfinished are
-    /// removed.
+    /// Opens the snapshot directory `dir`, or creates it. Removes the temporary files that a crash
+    /// has left behind.
     ///
     /// # Errors
     /// The device failed.
@@ -116,12 +116,12 @@ impl SnapshotStore {
         format!("snapshot-{}-", self.group)
     }
 
-    /// The file of the snapshot at `index`.
+    /// Returns the path of the snapshot at `index`.
     pub fn path(&self, index: Index) -> PathBuf {
         self.dir.join(format!("{}{:020}", self.prefix(), index.0))
     }
 
-    /// A file for a snapshot that is being built or received, before it gets its name.
+    /// Returns the temporary path for a snapshot that is being written or received.
     pub fn temporary(&self, purpose: &str) -> PathBuf {
         self.dir.join(format!("{}{purpose}.tmp", self.prefix()))
     }
@@ -176,7 +176,7 @@ impl SnapshotStore {
         self.disk.open(path, OpenMode::Read).map_err(|source| failed(path, source))
     }
 
-    /// Gives a finished, synced temporary file its name.
+    /// Durably renames a complete, synced temporary file to the path of the snapshot at `index`.
     ///
     /// # Errors
     /// The device failed.
@@ -208,7 +208,7 @@ impl SnapshotStore {
         Ok(writer)
     }
 
-    /// Starts reading a snapshot from its pieces. Errors call it `name`.
+    /// Creates a reader for a snapshot that arrives in pieces. `name` identifies it in errors.
     pub fn piece_reader(&self, name: String) -> PieceReader {
         PieceReader::new(self.group, name)
     }
@@ -224,7 +224,7 @@ impl SnapshotStore {
     }
 }
 
-/// The checksum of a chunk also depends on the chunk's number, so chunks can't change places.
+/// Computes a chunk's checksum, which includes the chunk's number to detect reordered chunks.
 fn chunk_sum(number: u64, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), bytes)
 }
@@ -243,7 +243,7 @@ impl std::fmt::Debug for SnapshotEncoder {
 }
 
 impl SnapshotEncoder {
-    /// Starts the snapshot `mark` of `group`. Also returns the first bytes.
+    /// Starts encoding the snapshot that `mark` describes. Returns the encoder and the file header.
     pub fn start(group: GroupId, mark: &SnapshotMark) -> (Self, Vec<u8>) {
         let mut header = Vec::new();
         put_varint(&mut header, group.0);
@@ -284,7 +284,7 @@ impl SnapshotEncoder {
         self.chunk.clear();
     }
 
-    /// Appends the end of the snapshot.
+    /// Appends the last chunk and the trailer to `out`.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         self.end_chunk(out);
         let trailer = [self.chunks.to_le_bytes(), self.bytes.to_le_bytes()].concat();
@@ -302,7 +302,7 @@ pub struct SnapshotWriter {
     file: Box<dyn DiskFile>,
     offset: u64,
     encoder: SnapshotEncoder,
-    /// Encoded, but not written yet.
+    /// The encoded bytes that have not been written to the file yet.
     pending: Vec<u8>,
 }
 
@@ -313,7 +313,7 @@ impl std::fmt::Debug for SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Writes what is pending, if it is at least `enough`.
+    /// Writes the pending bytes to the file, if there are at least `enough` of them.
     fn write_pending(&mut self, enough: usize) -> Result<(), SnapshotError> {
         if self.pending.len() < enough.max(1) {
             return Ok(());
@@ -339,8 +339,8 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Ends the snapshot. When this returns, it is durable and has its name. Returns its size in
-    /// bytes.
+    /// Completes the snapshot, and returns its size in bytes. On success, the file is durable under
+    /// its final name.
     ///
     /// # Errors
     /// The device failed, or is full. The temporary file is removed.
@@ -358,7 +358,7 @@ impl SnapshotWriter {
         Ok(self.offset)
     }
 
-    /// Gives up the snapshot and removes its file.
+    /// Aborts the snapshot and removes its temporary file.
     pub fn abandon(self) {
         self.store.discard(&self.path);
     }

@@ -3,32 +3,32 @@
 use super::Piece;
 use crate::{Index, NodeId, Term};
 
-/// A transfer whose last piece has arrived.
+/// Describes a snapshot transfer whose last piece has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The sender.
     pub from: NodeId,
     /// The sender's term.
     pub term: Term,
-    /// The snapshot's last entry.
+    /// The index of the last entry that the snapshot includes.
     pub index: Index,
-    /// The number of the transfer, for the answer.
+    /// The transfer's id, which the receiver includes in its response.
     pub transfer: u64,
 }
 
-/// Where the pieces of one transfer go. Dropping it gives back the space that they have taken.
+/// The destination of one transfer's pieces. Dropping the sink frees the space that they occupy.
 pub trait Sink {
-    /// Why it can't take a piece.
+    /// The error that the sink returns if it can't store a piece.
     type Error;
 
-    /// Takes the next piece.
+    /// Stores the next piece of the snapshot.
     ///
     /// # Errors
-    /// The transfer has ended.
+    /// The sink could not store the piece, which aborts the transfer.
     fn take(&mut self, piece: &Piece) -> Result<(), Self::Error>;
 }
 
-/// The piece that a transfer goes on with.
+/// Identifies the piece that the receiver expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Next {
     from: NodeId,
@@ -36,8 +36,8 @@ struct Next {
     offset: u64,
 }
 
-/// Checks the pieces of a snapshot, and passes them to a sink. A sink may block, so use it on a
-/// thread of its own.
+/// Checks that a snapshot's pieces arrive in order, and passes them to a sink. A sink may block, so
+/// use the receiver on a worker thread.
 #[derive(Debug)]
 pub struct Receiver<S> {
     incoming: Option<(Next, S)>,
@@ -50,9 +50,9 @@ impl<S> Default for Receiver<S> {
 }
 
 impl<S: Sink> Receiver<S> {
-    /// Gives a piece to its transfer's sink, which `open` makes for a first one. Returns the sink
-    /// after the last piece. A piece out of order is ignored: one was lost, and the sender goes
-    /// back.
+    /// Passes a piece to its transfer's sink, which `open` creates for the first piece. Returns the
+    /// sink after the last piece. An out-of-order piece is ignored, because it means that an
+    /// earlier piece was lost, and the sender will resend from there.
     ///
     /// # Errors
     /// The sink failed, and is dropped.
@@ -65,7 +65,7 @@ impl<S: Sink> Receiver<S> {
         let Piece { term, index, transfer, offset, .. } = *piece;
         let this = Next { from, transfer, offset };
         if offset == 0 {
-            // Order matters: the new sink may need the space and the names of the old one.
+            // Drop the old sink first, because the new sink may need its space and file names.
             self.give_up();
             self.incoming = Some((this, open()?));
         }
@@ -80,13 +80,13 @@ impl<S: Sink> Receiver<S> {
         Ok(None)
     }
 
-    /// How many bytes of this transfer have arrived; 0 if it is not the present one.
+    /// Returns how many bytes of `transfer` have arrived, or 0 if it is not the current transfer.
     pub fn offset_of(&self, from: NodeId, transfer: u64) -> u64 {
         let next = self.incoming.as_ref().map(|(next, _)| next);
         next.filter(|it| (it.from, it.transfer) == (from, transfer)).map_or(0, |it| it.offset)
     }
 
-    /// Drops what has arrived of the present transfer.
+    /// Aborts the current transfer, and discards the pieces that have arrived.
     pub fn give_up(&mut self) {
         self.incoming = None;
     }
@@ -107,7 +107,8 @@ mod tests {
         }
     }
 
-    /// What arrives of these pieces (transfer, offset, text) of three bytes in all.
+    /// Feeds pieces (transfer, offset, text) of a 3-byte snapshot to a receiver; returns the
+    /// results.
     fn arrived(pieces: &[(u64, u64, &'static str)]) -> Vec<Result<String, ()>> {
         let mut receiver = Receiver::<Vec<u8>>::default();
         let take = |&(transfer, offset, text): &(u64, u64, &'static str)| {

@@ -7,32 +7,32 @@ use super::{SnapshotError, SnapshotStore};
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::{GroupId, Index, Term};
 
-/// Bytes of the file in one part.
+/// The maximum number of snapshot bytes in one piece.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
-/// A part of a snapshot file. The frame around it has a checksum, and the file has its own, which
-/// cover the whole way from disk to disk.
+/// A part of a snapshot file in transit. The network frame has a checksum, and the file's own
+/// checksums protect the data end to end, from the sender's disk to the receiver's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The group.
+    /// The Raft group to which the snapshot belongs.
     pub group: GroupId,
     /// The sender's term.
     pub term: Term,
-    /// The snapshot's last entry.
+    /// The index of the last entry that the snapshot includes.
     pub index: Index,
     /// Distinguishes several transfers of the same snapshot.
     pub transfer: u64,
-    /// The position of the part in the file.
+    /// The offset of this piece in the file.
     pub offset: u64,
-    /// The file's length. If it is not known before the end, this is the largest number in all
-    /// parts but the last.
+    /// The file's length. If the sender does not know the length in advance, this is `u64::MAX` in
+    /// all pieces but the last.
     pub total_bytes: u64,
-    /// The bytes.
+    /// The file's content at `offset`.
     pub bytes: Bytes,
 }
 
 impl Piece {
-    /// Appends the encoded part.
+    /// Appends the encoded piece to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         for number in
             [self.group.0, self.term.0, self.index.0, self.transfer, self.offset, self.total_bytes]
@@ -45,7 +45,7 @@ impl Piece {
     /// Reads what [`Piece::encode`] wrote.
     ///
     /// # Errors
-    /// The bytes are not a part of a snapshot.
+    /// The bytes are not a valid encoding of a piece.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let piece = Self {
@@ -61,23 +61,24 @@ impl Piece {
         Ok(piece)
     }
 
-    /// True for the last part of the file.
+    /// Returns true if this is the last piece of the file.
     pub fn is_last(&self) -> bool {
         self.offset.saturating_add(self.bytes.len() as u64) >= self.total_bytes
     }
 }
 
-/// Appends the answer to a transfer.
+/// Appends the receiver's response to a transfer, which states whether the snapshot has arrived.
 pub fn encode_done(out: &mut Vec<u8>, group: GroupId, transfer: u64, arrived: bool) {
     put_varint(out, group.0);
     put_varint(out, transfer);
     out.push(u8::from(arrived));
 }
 
-/// Reads the answer to a transfer: group, transfer, arrived.
+/// Decodes the response to a transfer: the group, the transfer id, and whether the snapshot
+/// arrived.
 ///
 /// # Errors
-/// The bytes are not an answer.
+/// The bytes are not a valid response to a transfer.
 pub fn decode_done(bytes: Bytes) -> Result<(GroupId, u64, bool), DecodeError> {
     let mut reader = Reader::new(bytes);
     let done = (GroupId(reader.varint()?), reader.varint()?, reader.bool()?);
@@ -85,7 +86,7 @@ pub fn decode_done(bytes: Bytes) -> Result<(GroupId, u64, bool), DecodeError> {
     Ok(done)
 }
 
-/// Reads a snapshot file part by part. Blocks, so use it on a thread of its own.
+/// Reads a snapshot file piece by piece. Reads block, so use this type on a worker thread.
 pub struct PieceSource {
     file: Box<dyn DiskFile>,
     name: String,
@@ -118,7 +119,7 @@ impl PieceSource {
         self.total_bytes
     }
 
-    /// The next part and its offset; `None` at the end.
+    /// Returns the offset and content of the next piece, or `None` at the end of the file.
     ///
     /// # Errors
     /// [`SnapshotError`].

@@ -12,19 +12,20 @@ use super::WriteQueue;
 use crate::log::ballast;
 use crate::log::draft::Progress;
 
-/// The least that a step fills.
+/// The minimum number of bytes that one step fills with zeros.
 pub(in crate::log) const STEP_BYTES: u32 = 128 * 1024;
-/// Beside few writes, steps are this far apart. A log without a write for so long is idle.
+/// The interval between zero-filling steps under a light write load. The log counts as idle after
+/// this long without a write.
 pub(in crate::log) const REST: Duration = Duration::from_millis(10);
-/// The next segment is complete when this part of the present one is used. Up to there the largest
-/// entry still fits into the present one, so it never waits for zeros that were put off.
+/// The next segment must be complete when `1 / COMPLETE_AT_PART` of the active segment is used.
+/// Until then the largest entry fits into the active segment, so it never waits for deferred zeros.
 const COMPLETE_AT_PART: u64 = 3;
 
-/// A gentle job takes no further segment beyond this many bytes, because no next segment can be
-/// made while it runs.
+/// A throttled removal job accepts no more segments once it has this many bytes, because the file
+/// worker can't create the next segment while that job runs.
 pub(in crate::log) const REMOVED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// When the log last used the device.
+/// When the latest log write and the latest zero-filling step finished.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     pub(super) written_at: Mono,
@@ -32,7 +33,7 @@ pub(super) struct Activity {
 }
 
 impl WriteQueue {
-    /// How far a segment should be filled by the next job; None when no step is due.
+    /// Returns how far the next job should zero-fill `draft`, or `None` if no step is due.
     pub(super) fn next_step(&self, draft: Progress) -> Option<Progress> {
         if self.is_in_a_hurry() {
             return Some(Progress::whole(draft.bytes));
@@ -47,8 +48,8 @@ impl WriteQueue {
         Some(Progress { filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes), ..draft })
     }
 
-    /// True if there is time to remove segments gently; then `dead` is shortened to those for one
-    /// job. Otherwise it is unchanged, and all are removed at once.
+    /// Returns true if there is time for a throttled removal, and then shortens `dead` to the
+    /// segments for one job. Otherwise `dead` is unchanged, and one job removes all at full speed.
     pub(super) fn keep_gentle_part(&self, dead: &mut Vec<u64>) -> bool {
         let is_spare_late = self.spare.is_none() && self.owes_whole_spare();
         if dead.is_empty() || self.is_in_a_hurry() || is_spare_late {
@@ -63,7 +64,8 @@ impl WriteQueue {
         true
     }
 
-    /// Writes are waiting or refused until there is a spare. The ballast is filled after it.
+    /// Returns true if throttling must be skipped: writes are waiting or being rejected until a
+    /// spare segment exists, or the ballast file needs a refill, which also waits for the spare.
     fn is_in_a_hurry(&self) -> bool {
         self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::State::Full
     }
@@ -72,7 +74,7 @@ impl WriteQueue {
         COMPLETE_AT_PART * self.used_bytes() >= u64::from(self.active.bytes)
     }
 
-    /// Of the present segment, with what is queued for it.
+    /// Returns the bytes written to the active segment, plus the bytes of queued batches.
     fn used_bytes(&self) -> u64 {
         u64::from(self.tail.at.offset) + self.queued_bytes
     }

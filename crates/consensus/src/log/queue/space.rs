@@ -12,24 +12,25 @@ use crate::log::segment::SEGMENT_HEADER_BYTES;
 use crate::log::state::STATE_BYTES;
 use crate::log::{LogStats, SEGMENT_BYTES_MIN};
 
-/// About how many segments a log has when its size is limited. It shrinks only by whole segments,
-/// and the one in use always stays.
+/// The approximate number of segments in a log with a size limit. The log shrinks only by whole
+/// segments, and never removes the active segment.
 const PARTS: u64 = 16;
-/// Proposals leave this part of a small segment free. See [`crate::log::LogConfig::reserve_bytes`].
+/// Proposals leave `1 / RESERVED_PART` of a small segment free. See
+/// [`crate::log::LogConfig::reserve_bytes`].
 const RESERVED_PART: u64 = 8;
 /// The next segment's size is a multiple of this.
 const ROUND_BYTES: u64 = 4096;
 
-/// What to do about the next segment.
+/// Whether the file worker should create the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Nothing: it exists.
+    /// A large enough spare segment already exists.
     IsThere,
-    /// Nothing until the log is cut, because it is too large.
+    /// Another segment would exceed the log's size limit, so the log must be compacted first.
     IsTooMuch,
-    /// Create it, with this size.
+    /// Create a segment of this size.
     Make(u32),
-    /// Go on with the one that is begun.
+    /// Continue zero-filling the partly created segment.
     Continue(Progress),
 }
 
@@ -60,7 +61,8 @@ impl WriteQueue {
         least.min(largest)
     }
 
-    /// What to do about the next segment, once `removed` are gone.
+    /// Decides whether to create the next segment, assuming that the segments in `removed` are
+    /// gone.
     pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> Next {
         if let Some(draft) = self.draft {
             return Next::Continue(draft);
@@ -80,11 +82,11 @@ impl WriteQueue {
         let (count, bytes) = others.fold((0, 0), |(count, bytes), (_, segment)| {
             (count + 1, bytes + u64::from(segment.name.bytes))
         });
-        // If the log's data is also kept elsewhere, everything that will be written into these
-        // segments takes the same space once more.
+        // Count the unwritten space twice, because the data that will be written there may also be
+        // stored outside the log.
         let unwritten = size + self.active_space();
-        // One segment besides the one in use is always allowed. Without it the log could neither
-        // grow nor be cut.
+        // One segment besides the active one is always allowed. Without it the log could neither
+        // grow nor remove the active segment after compaction.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
             return Next::IsTooMuch;
         }
@@ -123,14 +125,14 @@ impl WriteQueue {
     pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
-            // The caller gets the same grant before each attempt. In a segment for the entry alone
-            // it would never fit.
+            // Include the outstanding grant, because the caller obtains it again before each retry.
+            // The entry would never fit into a segment that is sized for the entry alone.
             self.want((self.granted + record_bytes(bytes)).min(self.batch_bytes_max(groups)));
         }
         fits
     }
 
-    /// What to do about the ballast now.
+    /// Decides whether the file worker should now empty or refill the ballast file.
     pub(super) fn ballast_needs(&mut self) -> Option<Handling> {
         if self.ballast == ballast::State::Full {
             return self.is_stuck().then_some(Handling::Empty);
@@ -145,7 +147,8 @@ impl WriteQueue {
         Some(Handling::Fill)
     }
 
-    /// Notes the state of the ballast that the file worker has reported.
+    /// Records the ballast state that the file worker has reported. If the file was just emptied, a
+    /// write that failed on the full disk is retried immediately.
     pub(super) fn note_ballast(&mut self, found: ballast::State) {
         let now = self.clock.now();
         if let WriterState::Refused(.., retry) = &mut self.writer
@@ -161,12 +164,12 @@ impl WriteQueue {
         self.wanted = self.wanted.max(bytes);
     }
 
-    /// Whether an entry of `bytes` fits behind everything that is queued or promised.
+    /// Returns true if an entry of `bytes` fits after all queued batches and granted proposals.
     pub(in crate::log) fn fits(&self, bytes: u64, groups: usize) -> bool {
         self.fits_after(self.granted, bytes, groups)
     }
 
-    /// Whether an entry of `bytes` fits behind everything that is queued and `granted` more bytes.
+    /// Returns true if an entry of `bytes` fits after all queued batches and `granted` more bytes.
     pub(in crate::log) fn fits_after(&self, granted: u64, bytes: u64, groups: usize) -> bool {
         if self.failure.is_some() || self.is_stuck() || self.ballast == ballast::State::Empty {
             return false;
@@ -207,7 +210,7 @@ impl WriteQueue {
     }
 }
 
-/// Bytes of a segment that are not batches.
+/// Returns a segment's fixed overhead: its header, one state record per group, and an end record.
 fn overhead(groups: usize) -> u64 {
     let heads = record_bytes(STATE_BYTES as u64) * groups as u64;
     u64::from(SEGMENT_HEADER_BYTES) + heads + END_BYTES

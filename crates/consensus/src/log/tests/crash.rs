@@ -39,7 +39,7 @@ fn recover(disk: &FaultyDisk, crash: Crash, oracle: &mut Oracle) -> World {
     recover_again(disk, crash, crash, oracle)
 }
 
-/// The same, after the crash `first`.
+/// As `recover`, but for a disk that has already been through the crash `first`.
 fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Oracle) -> World {
     let world = World::on(disk.image());
     world.disk.crash(crash);
@@ -61,7 +61,8 @@ fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Ora
     world
 }
 
-/// A second start without writes must find the same, because somebody may have acted on it.
+/// Checks that a restart without writes recovers the same content, because the node may already
+/// have acted on the first recovery's result.
 fn stays(world: &World, oracle: &mut Oracle) {
     world.disk.crash(Crash::Power);
     let (_, found, recovered) = open(world).unwrap();
@@ -118,8 +119,8 @@ fn power_lost_during_recovery_loses_nothing_acknowledged() {
     }
 }
 
-/// This must hold for every combination of crashes. The manifest has two slots, and the first write
-/// must not go to the only whole one.
+/// The manifest must survive every combination of crashes. It has two slots, and the first write
+/// must not go to the only intact slot.
 #[test]
 fn two_crashes_in_a_row_never_damage_the_manifest() {
     let ended = World::new();

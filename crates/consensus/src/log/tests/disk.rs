@@ -81,7 +81,7 @@ struct State {
     locks: Vec<PathBuf>,
     capacity: u64,
     operations: u64,
-    /// The zeros of all allocations.
+    /// The total number of bytes that allocations have filled with zeros.
     filled_bytes: u64,
     gentle_removals: usize,
     /// From this operation on, everything fails.
@@ -93,7 +93,7 @@ struct State {
 }
 
 impl State {
-    /// Fails if a test wants too many files to be open.
+    /// Fails with `EMFILE` while the test simulates too many open files.
     fn may_open(&self) -> io::Result<()> {
         const EMFILE: i32 = 24;
         if self.too_many_files { Err(io::Error::from_raw_os_error(EMFILE)) } else { Ok(()) }

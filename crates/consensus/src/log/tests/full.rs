@@ -148,8 +148,8 @@ fn a_log_opens_on_a_full_disk() {
     }
 }
 
-/// This happened under load: the spare was used up while the file worker removed old segments.
-/// Nobody had asked that job for a new segment, but its answer was taken for a full disk.
+/// Regression test: the log used up the spare while the file worker removed old segments. That job
+/// was not asked for a new segment, but its empty result was mistaken for a full disk.
 #[test]
 fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
     let world = World::new();

@@ -27,7 +27,8 @@ fn append(log: &mut Log, bytes: u64) {
     write(log, next(log, bytes));
 }
 
-/// A log that has just moved to a segment of the usual size, and the zeros written before that.
+/// Returns a log that has just switched to a segment of the usual size, and the number of bytes
+/// that were zero-filled earlier.
 fn rotated(world: &World) -> (Log, u64) {
     let (mut log, _) = world.open().unwrap();
     drain(&mut log);
@@ -120,7 +121,8 @@ fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
     assert_eq!(log.stats().segments, 3);
 }
 
-/// How many segments each job removes after a cut of the whole log, and how many of all go gently.
+/// Compacts the whole log. Returns how many segments each job removes, and the number of throttled
+/// removals.
 fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
     let mut world = World::new();
     world.config.segment_bytes = REMOVED_BYTES_MAX / 2;

@@ -10,13 +10,13 @@ use crate::exact::read_exact;
 use crate::tail::SnapshotMark;
 use crate::{GroupId, Index, Term};
 
-/// So many bytes hold the header, or the next chunk, however long it is.
+/// A buffer of this size always contains the complete file header or the complete next chunk.
 const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + 8;
 
-/// Where the bytes are.
+/// The source from which a reader gets the snapshot's bytes.
 pub(super) enum Source {
     File(Box<dyn DiskFile>),
-    /// Those that have arrived and were not read yet.
+    /// The bytes that have arrived from a peer and have not been read yet.
     Pieces(BytesMut),
 }
 
@@ -41,12 +41,12 @@ impl SnapshotReader {
         Self { source, name, offset: 0, chunks: 0, bytes: 0, mark: SnapshotMark::default() }
     }
 
-    /// The snapshot's last entry and members.
+    /// Returns the index and term of the snapshot's last entry, and its member configuration.
     pub fn mark(&self) -> &SnapshotMark {
         &self.mark
     }
 
-    /// The file's length, or that of all pieces so far.
+    /// Returns the file's length, or the total length of the pieces received so far.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -114,8 +114,9 @@ impl SnapshotReader {
         let found = self.read_u32()?;
         let header = self.read_checked_header();
         if found != FORMAT {
-            // Later formats include their number in the checksum. So a header with a valid checksum
-            // of our format is ours, and only the number is damaged.
+            // Later formats include their version number in the checksum. So if the checksum is
+            // valid by this format's rules, the file has this format and its version number is
+            // corrupt.
             return Err(match header {
                 Ok(_) => self.damage("invalid format number"),
                 Err(_) => SnapshotError::Version { file: self.name.clone(), found },
@@ -138,7 +139,7 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// The next chunk; `None` at the end, if the counts are right as well.
+    /// Returns the next verified chunk, or `None` once the trailer's counts have been verified.
     ///
     /// # Errors
     /// [`SnapshotError`].
@@ -166,7 +167,7 @@ impl SnapshotReader {
     }
 }
 
-/// Reads a snapshot from its pieces, without a file. It holds two chunks at most.
+/// Reads a snapshot from its pieces, without a file. The reader buffers at most two chunks.
 #[derive(Debug)]
 pub struct PieceReader {
     reader: SnapshotReader,
@@ -178,8 +179,8 @@ impl PieceReader {
         Self { reader: SnapshotReader::of(Source::Pieces(BytesMut::new()), name), group }
     }
 
-    /// Takes the next piece, and gives the chunks that are certainly whole to `take`. With the last
-    /// piece it gives all others, and checks the end.
+    /// Buffers the next piece, and passes the chunks that are known to be complete to `take`. After
+    /// the last piece, passes all remaining chunks and verifies the trailer.
     ///
     /// # Errors
     /// The snapshot is damaged, or `take` failed.
@@ -206,7 +207,7 @@ impl PieceReader {
         Ok(())
     }
 
-    /// What was read so far.
+    /// Returns the underlying reader, which reports the snapshot's metadata and the bytes read.
     pub fn reader(&self) -> &SnapshotReader {
         &self.reader
     }
