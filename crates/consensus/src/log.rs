@@ -67,7 +67,7 @@ pub use state::Doubt;
 pub use torn_write::CutReason;
 
 use crate::id::{GroupId, Index, Term};
-use index::{GroupIndex, Sink};
+use index::{GroupIndex, LiveCounts};
 use queue::WriteQueue;
 
 /// Identifies a submitted batch. Tickets increase in the order of submission.
@@ -201,7 +201,7 @@ impl Log {
         batch.check(&known)?;
         let ticket = self.queue.next_ticket();
         let group = self.groups.entry(batch.group).or_default();
-        let sink = &mut Sink { segments: &mut self.queue.segments, batch: ticket.0 };
+        let sink = &mut LiveCounts { segments: &mut self.queue.segments, batch: ticket.0 };
         group.submitted(&batch, sink);
         self.queue.push(ticket, batch, bytes);
         while self.queue.step(&mut self.groups) {}

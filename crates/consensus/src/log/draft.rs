@@ -41,7 +41,7 @@ pub(super) struct Draft {
 }
 
 /// The result of one zero-filling step.
-pub(super) enum Stepped {
+pub(super) enum StepOutcome {
     /// The segment is only partly filled, and needs more steps.
     Draft(Draft),
     /// The file is allocated, has its header, and is durable.
@@ -75,17 +75,17 @@ impl Draft {
         disk: &dyn Disk,
         dir: &Path,
         filled_bytes: u32,
-    ) -> Result<Stepped, CreateError> {
+    ) -> Result<StepOutcome, CreateError> {
         let zeros = self.filled_bytes.into()..filled_bytes.into();
         if let Err(error) = self.segment.file.continue_allocation(zeros) {
             return Err(self.give_up(disk, CreateError::Later(error)));
         }
         self.filled_bytes = filled_bytes;
         if filled_bytes < self.segment.name.bytes {
-            return Ok(Stepped::Draft(self));
+            return Ok(StepOutcome::Draft(self));
         }
         match self.complete(disk, dir) {
-            Ok(()) => Ok(Stepped::Whole(self.segment)),
+            Ok(()) => Ok(StepOutcome::Whole(self.segment)),
             Err(error) => Err(self.give_up(disk, error)),
         }
     }

@@ -8,7 +8,7 @@ use quorate_env::disk::is_short_of_files;
 use quorate_env::{Disk, DiskFile, Rng};
 
 use super::ballast::{self, Ballast};
-use super::draft::{CreateError, Draft, Progress, Stepped};
+use super::draft::{CreateError, Draft, Progress, StepOutcome};
 use super::error::{Context, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
 use super::segment::{self, OpenSegment, SegmentName};
@@ -37,7 +37,7 @@ impl std::fmt::Debug for SegmentFiles {
 
 /// The file changes that the file worker makes in one job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Revision {
+pub(super) struct FileChanges {
     /// The ids and end offsets of segments to seal, because the log no longer appends to them.
     pub(super) seal: Vec<(u64, u32)>,
     /// The ids of the segments to remove.
@@ -49,12 +49,12 @@ pub(super) struct Revision {
     /// The id of an unused spare segment that is too small, and that the new segment replaces.
     pub(super) replaces: Option<u64>,
     /// Whether to refill or empty the ballast file.
-    pub(super) ballast: Option<Handling>,
+    pub(super) ballast: Option<BallastAction>,
 }
 
 /// An operation on the ballast file, which reserves disk space for emergencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Handling {
+pub(super) enum BallastAction {
     /// Create or refill the ballast file, if the disk has space.
     Fill,
     /// Truncate the ballast file to free its space.
@@ -111,29 +111,32 @@ impl SegmentFiles {
     ///
     /// # Errors
     /// A write or an fsync has failed. The disk's content is unknown until the next recovery.
-    pub(super) fn revise(&mut self, revision: &Revision) -> Result<Option<OpenSegment>, LogError> {
+    pub(super) fn revise(
+        &mut self,
+        revision: &FileChanges,
+    ) -> Result<Option<OpenSegment>, LogError> {
         // Empty the ballast file first, because a log write is waiting for its space.
-        if revision.ballast == Some(Handling::Empty) {
-            self.handle_ballast(Handling::Empty);
+        if revision.ballast == Some(BallastAction::Empty) {
+            self.handle_ballast(BallastAction::Empty);
         }
         let created = self.revise_segments(revision)?;
-        if revision.ballast == Some(Handling::Fill) {
-            self.handle_ballast(Handling::Fill);
+        if revision.ballast == Some(BallastAction::Fill) {
+            self.handle_ballast(BallastAction::Fill);
         }
         Ok(created)
     }
 
-    fn handle_ballast(&mut self, handling: Handling) {
+    fn handle_ballast(&mut self, handling: BallastAction) {
         let handled = match handling {
-            Handling::Fill => self.ballast.fill(),
-            Handling::Empty => self.ballast.empty(),
+            BallastAction::Fill => self.ballast.fill(),
+            BallastAction::Empty => self.ballast.empty(),
         };
         if let Err(error) = handled {
             tracing::debug!(%error, ?handling, "the log's ballast stays as it is");
         }
     }
 
-    fn revise_segments(&mut self, revision: &Revision) -> Result<Option<OpenSegment>, LogError> {
+    fn revise_segments(&mut self, revision: &FileChanges) -> Result<Option<OpenSegment>, LogError> {
         if !revision.seal.is_empty() || !revision.remove.is_empty() {
             self.seal(&revision.seal);
             self.manifest.segments.retain(|segment| !revision.remove.contains(&segment.id));
@@ -173,8 +176,8 @@ impl SegmentFiles {
         self.short_of_files =
             matches!(&stepped, Err(CreateError::Later(error)) if is_short_of_files(error));
         match stepped {
-            Ok(Stepped::Whole(created)) => Ok(Some(created)),
-            Ok(Stepped::Draft(draft)) => {
+            Ok(StepOutcome::Whole(created)) => Ok(Some(created)),
+            Ok(StepOutcome::Draft(draft)) => {
                 self.draft = Some(draft);
                 Ok(None)
             }
@@ -216,7 +219,7 @@ impl SegmentFiles {
         if self.ballast.state == ballast::State::Full
             && stored.as_ref().is_err_and(LogError::is_full)
         {
-            self.handle_ballast(Handling::Empty);
+            self.handle_ballast(BallastAction::Empty);
             return self.manifest.store(&*self.file, &path);
         }
         stored

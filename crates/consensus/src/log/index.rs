@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::batch::LogBatch;
-use super::reader::Wanted;
+use super::reader::EntryLocation;
 use super::record::{HEADER_BYTES, Position};
 use super::segment::{SegmentName, Segments};
 use super::state::{Doubt, State};
@@ -96,7 +96,7 @@ impl GroupIndex {
         &self,
         from: Position,
         name: impl Fn(u64) -> Option<SegmentName>,
-    ) -> Vec<Wanted> {
+    ) -> Vec<EntryLocation> {
         // Later entries have later positions.
         let skip = self.slots.partition_point(|slot| slot.at() < from);
         let low = Index(self.first.0.saturating_add(skip as u64));
@@ -111,7 +111,7 @@ impl GroupIndex {
         high: Index,
         bytes_max: u64,
         name: impl Fn(u64) -> Option<SegmentName>,
-    ) -> Vec<Wanted> {
+    ) -> Vec<EntryLocation> {
         let mut wanted = Vec::new();
         let mut left = bytes_max;
         let mut index = low;
@@ -123,7 +123,7 @@ impl GroupIndex {
             let Some(name) = name(slot.segment) else { break };
             left = left.saturating_sub(u64::from(data_bytes));
             let (term, place) = (slot.term, name.place(slot.offset));
-            wanted.push(Wanted { index, term, place, data_bytes });
+            wanted.push(EntryLocation { index, term, place, data_bytes });
             index = index.next();
         }
         wanted
@@ -136,7 +136,7 @@ impl GroupIndex {
         term: Term,
         data_bytes: u32,
         at: Position,
-        sink: &mut Sink<'_>,
+        sink: &mut LiveCounts<'_>,
     ) {
         self.truncate(index, sink);
         if self.slots.is_empty() {
@@ -150,7 +150,7 @@ impl GroupIndex {
     }
 
     /// Applies a validated batch to the index. The batch's entries have no position yet.
-    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut Sink<'_>) {
+    pub(super) fn submitted(&mut self, batch: &LogBatch, sink: &mut LiveCounts<'_>) {
         if let Some((index, _)) = batch.reset_to {
             self.reset(index, sink);
         }
@@ -163,7 +163,13 @@ impl GroupIndex {
     }
 
     /// Notes the position of the entry at `index` of `term`, unless it was replaced meanwhile.
-    pub(super) fn place(&mut self, index: Index, term: Term, at: Position, sink: &mut Sink<'_>) {
+    pub(super) fn place(
+        &mut self,
+        index: Index,
+        term: Term,
+        at: Position,
+        sink: &mut LiveCounts<'_>,
+    ) {
         let slot = index.0.checked_sub(self.first.0).and_then(|i| usize::try_from(i).ok());
         let slot = slot.and_then(|i| self.slots.get_mut(i));
         if let Some(slot) = slot.filter(|slot| slot.term == term) {
@@ -174,7 +180,7 @@ impl GroupIndex {
     }
 
     /// Removes all entries from `index` on.
-    pub(super) fn truncate(&mut self, index: Index, sink: &mut Sink<'_>) {
+    pub(super) fn truncate(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
         while self.next() > index {
             let Some(slot) = self.slots.pop_back() else { break };
             self.bytes_end = slot.before;
@@ -183,7 +189,7 @@ impl GroupIndex {
     }
 
     /// Removes all entries up to `index`.
-    pub(super) fn purge(&mut self, index: Index, sink: &mut Sink<'_>) {
+    pub(super) fn purge(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
         while self.first <= index {
             let Some(slot) = self.slots.pop_front() else {
                 self.first = index.next();
@@ -199,7 +205,7 @@ impl GroupIndex {
     }
 
     /// Removes all entries. The next entry will have the index after `index`.
-    pub(super) fn reset(&mut self, index: Index, sink: &mut Sink<'_>) {
+    pub(super) fn reset(&mut self, index: Index, sink: &mut LiveCounts<'_>) {
         self.truncate(Index(0), sink);
         self.first = index.next();
     }
@@ -214,7 +220,7 @@ impl GroupIndex {
 
     /// Applies a state record from the start of a segment, and drops the entries outside that
     /// state's range. Entries in the range that replay has not seen were in segments since removed.
-    pub(super) fn adopt(&mut self, state: State, sink: &mut Sink<'_>) {
+    pub(super) fn adopt(&mut self, state: State, sink: &mut LiveCounts<'_>) {
         self.purge(state.purged.0, sink);
         self.truncate(state.last.next(), sink);
         if self.slots.is_empty() {
@@ -226,7 +232,7 @@ impl GroupIndex {
 
 /// The context with which changes to the index update each segment's count of live entries.
 #[derive(Debug)]
-pub(super) struct Sink<'a> {
+pub(super) struct LiveCounts<'a> {
     /// The segments whose counts of live entries are updated.
     pub(super) segments: &'a mut Segments,
     /// The ticket of the batch that caused the change, or zero during recovery.

@@ -20,19 +20,19 @@ use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
 use self::pace::Activity;
-use self::space::Next;
+use self::space::NextSegment;
 use super::ballast;
 use super::batch::LogBatch;
 use super::draft::Progress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
-use super::files::{Revision, SegmentFiles};
-use super::index::{GroupIndex, Sink};
+use super::files::{FileChanges, SegmentFiles};
+use super::index::{GroupIndex, LiveCounts};
 use super::latency::Latency;
 use super::record::{Place, Position, record_bytes};
 use super::segment::{OpenSegment, SegmentName, Segments};
 use super::state::STATE_BYTES;
-use super::writer::{WriteJob, Writer, Written};
+use super::writer::{WriteJob, WriteOutcome, Writer};
 use super::{Done, LogConfig, Ticket};
 use crate::id::GroupId;
 
@@ -48,8 +48,8 @@ const HERE_USUAL_TIME: Duration = Duration::from_millis(5);
 const HERE_WORST_TIME: Duration = Duration::from_millis(100);
 
 type Groups = BTreeMap<GroupId, GroupIndex>;
-type Answer = (Box<Writer>, Written);
-type Revised = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
+type WriterReply = (Box<Writer>, WriteOutcome);
+type FilesReply = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
 
 /// Holds the log writer while it is idle, or the channel on which a busy writer returns.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ enum WriterState {
     /// The writer can accept a job.
     Idle(Box<Writer>),
     /// The writer is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<Answer>),
+    Busy(oneshot::Receiver<WriterReply>),
     /// The job has failed because the disk is full, and will be retried at the given time.
     Refused(Box<Writer>, Box<WriteJob>, Mono),
     /// The writer is unavailable, because a failure has closed the log.
@@ -70,14 +70,14 @@ enum FilesState {
     /// The file worker can accept a job.
     Idle(Box<SegmentFiles>),
     /// The file worker is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<Revised>, Asked),
+    Busy(oneshot::Receiver<FilesReply>, SpareRequest),
     /// The file worker is unavailable, because a failure has closed the log.
     Gone,
 }
 
 /// Whether the file worker's current job includes creating a segment.
 #[derive(Debug)]
-enum Asked {
+enum SpareRequest {
     Nothing,
     /// The job creates a segment, or zero-fills a part of it. The value is the existing spare if
     /// that is too small; the new segment is then created in one step and replaces it.
@@ -292,7 +292,7 @@ impl WriteQueue {
         let took = self.writing_since.take().map(|since| now.since(since));
         self.activity.written_at = now;
         match written {
-            Written::Synced(fsync) => {
+            WriteOutcome::Synced(fsync) => {
                 self.writer = WriterState::Idle(writer);
                 self.durable = self.tail.at;
                 self.latency.note(fsync);
@@ -302,10 +302,10 @@ impl WriteQueue {
                     self.done.push_back(Done { ticket, result: Ok(()), fsync });
                 }
             }
-            Written::Full(job) => {
+            WriteOutcome::Full(job) => {
                 self.writer = WriterState::Refused(writer, job, now + self.config.retry_after);
             }
-            Written::Failed(failure) => self.close(failure),
+            WriteOutcome::Failed(failure) => self.close(failure),
         }
         true
     }
@@ -316,7 +316,7 @@ impl WriteQueue {
             Poll::Pending => return false,
             Poll::Ready(answer) => answer,
         };
-        let asked = std::mem::replace(asked, Asked::Nothing);
+        let asked = std::mem::replace(asked, SpareRequest::Nothing);
         match answer {
             Some((files, Ok(created))) => {
                 self.short_of_files = files.is_short_of_files();
@@ -343,10 +343,10 @@ impl WriteQueue {
 
     /// Processes the result of a file worker job: a new segment becomes the spare, and a failed
     /// creation schedules a retry.
-    fn take_spare(&mut self, created: Option<OpenSegment>, asked: Asked) {
+    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SpareRequest) {
         // A job that was not asked for a segment must not count as a failed creation, even if the
         // log has used up the spare in the meantime.
-        let Asked::Segment(outgrown) = asked else { return };
+        let SpareRequest::Segment(outgrown) = asked else { return };
         if self.draft.is_some() {
             self.activity.filled_at = self.clock.now();
             return;
@@ -451,7 +451,7 @@ impl WriteQueue {
         }
         let Some(group) = groups.get_mut(&batch.group) else { return };
         for entry in &batch.entries {
-            let sink = &mut Sink { segments: &mut self.segments, batch: ticket.0 };
+            let sink = &mut LiveCounts { segments: &mut self.segments, batch: ticket.0 };
             group.place(entry.index, entry.term, self.tail.at, sink);
             self.advance(record_bytes(entry.data.len() as u64));
         }
@@ -476,15 +476,15 @@ impl WriteQueue {
         let is_gentle = self.keep_gentle_part(&mut remove);
         let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
         let next = self.next_segment(&remove, groups);
-        if next == Next::IsThere {
+        if next == NextSegment::IsThere {
             (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
         }
         let create = match next {
-            Next::Continue(draft) => self.next_step(draft),
-            Next::Make(bytes) if due || !remove.is_empty() => {
+            NextSegment::Continue(draft) => self.next_step(draft),
+            NextSegment::Make(bytes) if due || !remove.is_empty() => {
                 self.next_step(Progress { bytes, filled_bytes: 0 })
             }
-            Next::Make(_) | Next::IsThere | Next::IsTooMuch => None,
+            NextSegment::Make(_) | NextSegment::IsThere | NextSegment::IsTooMuch => None,
         };
         let ballast = self.ballast_needs();
         if remove.is_empty() && create.is_none() && ballast.is_none() {
@@ -503,16 +503,16 @@ impl WriteQueue {
             if self.draft.is_none() {
                 self.wanted = 0;
             }
-            Asked::Segment(self.spare.take())
+            SpareRequest::Segment(self.spare.take())
         } else {
-            Asked::Nothing
+            SpareRequest::Nothing
         };
         let replaces = match &asked {
-            Asked::Segment(outgrown) => outgrown.as_ref().map(|outgrown| outgrown.name.id),
-            Asked::Nothing => None,
+            SpareRequest::Segment(outgrown) => outgrown.as_ref().map(|outgrown| outgrown.name.id),
+            SpareRequest::Nothing => None,
         };
         let seal = std::mem::take(&mut self.seals);
-        let revision = Revision { seal, remove, is_gentle, create, replaces, ballast };
+        let revision = FileChanges { seal, remove, is_gentle, create, replaces, ballast };
         let (sender, receiver) = oneshot::channel();
         self.files = FilesState::Busy(receiver, asked);
         self.files_lane.submit(Box::new(move || {

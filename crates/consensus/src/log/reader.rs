@@ -21,14 +21,14 @@ const PIECE_BYTES: u32 = 4 * 1024 * 1024;
 
 /// Identifies an entry to read, and its location on disk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct EntryLocation {
     pub(super) index: Index,
     pub(super) term: Term,
     pub(super) place: Place,
     pub(super) data_bytes: u32,
 }
 
-impl Wanted {
+impl EntryLocation {
     fn end(&self) -> u32 {
         self.place.at.offset.saturating_add(HEADER_BYTES).saturating_add(self.data_bytes)
     }
@@ -39,7 +39,7 @@ pub struct LogReader {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) group: GroupId,
-    pub(super) wanted: Vec<Wanted>,
+    pub(super) wanted: Vec<EntryLocation>,
 }
 
 impl std::fmt::Debug for LogReader {
@@ -68,7 +68,7 @@ impl LogReader {
             let run = run_length(rest);
             let (run, behind) = rest.split_at_checked(run).unwrap_or((rest, &[]));
             let start = first.place.at.offset;
-            let end = run.iter().map(Wanted::end).max().unwrap_or(start);
+            let end = run.iter().map(EntryLocation::end).max().unwrap_or(start);
             let bytes = read_range(&**file, start, end).at("read entries", path)?;
             for wanted in run {
                 let found = self.entry(&bytes, start, wanted);
@@ -91,7 +91,7 @@ impl LogReader {
         }
     }
 
-    fn entry(&self, bytes: &Bytes, start: u32, wanted: &Wanted) -> Option<LogEntry> {
+    fn entry(&self, bytes: &Bytes, start: u32, wanted: &EntryLocation) -> Option<LogEntry> {
         let at = wanted.place.at.offset.checked_sub(start)? as usize;
         let header = Header::decode(bytes.get(at..)?, wanted.place)?;
         let from = at + HEADER_BYTES as usize;
@@ -107,9 +107,9 @@ impl LogReader {
 }
 
 /// Returns how many entries at the front of `wanted` can be fetched with one read.
-fn run_length(wanted: &[Wanted]) -> usize {
+fn run_length(wanted: &[EntryLocation]) -> usize {
     let Some(first) = wanted.first() else { return 0 };
-    let together = |pair: &&[Wanted]| match pair {
+    let together = |pair: &&[EntryLocation]| match pair {
         [one, two] => {
             one.place.at.segment == two.place.at.segment
                 && two.place.at.offset.checked_sub(one.end()).is_some_and(|gap| gap <= GAP_BYTES)

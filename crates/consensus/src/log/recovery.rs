@@ -23,9 +23,9 @@ use super::ballast::Ballast;
 use super::encoder::{END_BYTES, Encoder};
 use super::error::{Context, LogError};
 use super::files::SegmentFiles;
-use super::index::Sink;
+use super::index::LiveCounts;
 use super::manifest::{MANIFEST, Manifest};
-use super::reader::{LogReader, Wanted};
+use super::reader::{EntryLocation, LogReader};
 use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
 use super::replay::Replay;
 use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentName, read_header};
@@ -348,13 +348,13 @@ impl Recovery<'_> {
         &mut self,
         encoder: &mut Encoder,
         id: GroupId,
-        wanted: Vec<Wanted>,
+        wanted: Vec<EntryLocation>,
     ) -> Result<(), LogError> {
         let (disk, dir) = (Arc::clone(&self.env.disk), self.dir.to_owned());
         let entries = LogReader { disk, dir, group: id, wanted }.read()?;
         let Some(group) = self.replay.groups.get_mut(&id) else { return Ok(()) };
         for entry in &entries {
-            let mut sink = Sink { segments: &mut self.replay.segments, batch: 0 };
+            let mut sink = LiveCounts { segments: &mut self.replay.segments, batch: 0 };
             group.place(entry.index, entry.term, encoder.place().at, &mut sink);
             encoder.entry(id, entry);
         }

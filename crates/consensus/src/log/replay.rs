@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::index::{GroupIndex, Sink};
+use super::index::{GroupIndex, LiveCounts};
 use super::record::{Position, RecordKind};
 use super::segment::Segments;
 use super::state::Doubt;
-use super::torn_write::Lost;
+use super::torn_write::LostRecords;
 use super::walk::{Located, Walk};
 use crate::id::{GroupId, NodeId};
 
@@ -34,7 +34,7 @@ impl Replay {
             return Ok(());
         }
         let group = self.groups.entry(header.group).or_default();
-        let sink = &mut Sink { segments: &mut self.segments, batch: 0 };
+        let sink = &mut LiveCounts { segments: &mut self.segments, batch: 0 };
         let point = (header.index, header.term);
         match header.kind {
             RecordKind::Entry => {
@@ -89,7 +89,7 @@ impl Replay {
 
     /// Marks each group that may have lost acknowledged entries in the truncated records, and
     /// restores the terms and votes from the surviving headers.
-    pub(super) fn doubt(&mut self, lost: &Lost) {
+    pub(super) fn doubt(&mut self, lost: &LostRecords) {
         for group in lost.seen.keys() {
             self.groups.entry(*group).or_default();
         }

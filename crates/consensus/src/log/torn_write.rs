@@ -38,7 +38,7 @@ pub enum CutReason {
 
 /// Describes the truncated records of a write that may have been acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct LostRecords {
     /// The truncated entries of each group for which at least one record header has survived.
     pub(super) seen: BTreeMap<GroupId, CutEntries>,
     /// Each group's highest term and vote in the truncated records whose headers have survived.
@@ -85,7 +85,7 @@ pub(super) enum Verdict {
     Torn,
     /// A write that may have been acknowledged is truncated. The node must vote as if it still had
     /// the lost entries.
-    InDoubt(Lost),
+    InDoubt(LostRecords),
 }
 
 /// The position and description of corruption that prevents recovery.
@@ -152,8 +152,8 @@ fn tail(walk: &Walk, at: Position) -> Result<Verdict, Damage> {
     Err(Damage { at, what })
 }
 
-fn lost(walk: &Walk) -> Lost {
-    let mut lost = Lost { missing: missing(walk), ..Lost::default() };
+fn lost(walk: &Walk) -> LostRecords {
+    let mut lost = LostRecords { missing: missing(walk), ..LostRecords::default() };
     let broken = walk.tail.broken.iter().map(|header| (header, true));
     for (header, is_first) in broken.chain(walk.tail.behind.iter().map(|header| (header, false))) {
         lost.see(header, is_first);
@@ -189,7 +189,7 @@ fn before_fragment(walk: &Walk) -> u64 {
     if is_fragment { u64::from(end.saturating_sub(from) / HEADER_BYTES) } else { 0 }
 }
 
-impl Lost {
+impl LostRecords {
     fn see(&mut self, header: &Header, is_first: bool) {
         let seen = match header.kind {
             RecordKind::Entry | RecordKind::State | RecordKind::Reset | RecordKind::HardState => {

@@ -55,7 +55,7 @@ pub(super) struct WriteJob {
 
 /// The result of a write.
 #[derive(Debug)]
-pub(super) enum Written {
+pub(super) enum WriteOutcome {
     /// The write is durable. The value is the duration of the fsync.
     Synced(Duration),
     /// The disk was full, although the space was preallocated. No data is lost, and the job can be
@@ -73,7 +73,7 @@ impl Writer {
     }
 
     /// Encodes, writes and fsyncs the records of `job`.
-    pub(super) fn write(&mut self, mut job: Box<WriteJob>) -> Written {
+    pub(super) fn write(&mut self, mut job: Box<WriteJob>) -> WriteOutcome {
         if let Some(segment) = job.rotate.take() {
             (self.file, self.path, self.bytes) = (segment.file, segment.path, segment.name.bytes);
             self.tail.forget();
@@ -91,13 +91,13 @@ impl Writer {
             Ok(()) => {}
             Err(error) if is_full(&error) => {
                 tracing::warn!(%error, "the disk is full: log write failed; trying again later");
-                return Written::Full(job);
+                return WriteOutcome::Full(job);
             }
             Err(error) => return self.failed("write", &error),
         }
         let started = self.clock.now();
         match self.file.sync_data() {
-            Ok(()) => Written::Synced(self.clock.now().since(started)),
+            Ok(()) => WriteOutcome::Synced(self.clock.now().since(started)),
             Err(error) => self.failed("sync", &error),
         }
     }
@@ -111,7 +111,7 @@ impl Writer {
         }
     }
 
-    fn failed(&self, action: &'static str, error: &io::Error) -> Written {
-        Written::Failed(WriteFailure::new(action, &self.path, &error.to_string()))
+    fn failed(&self, action: &'static str, error: &io::Error) -> WriteOutcome {
+        WriteOutcome::Failed(WriteFailure::new(action, &self.path, &error.to_string()))
     }
 }

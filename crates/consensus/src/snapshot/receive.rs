@@ -30,7 +30,7 @@ pub trait Sink {
 
 /// Identifies the piece that the receiver expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Next {
+struct ExpectedPiece {
     from: NodeId,
     transfer: u64,
     offset: u64,
@@ -40,7 +40,7 @@ struct Next {
 /// use the receiver on a worker thread.
 #[derive(Debug)]
 pub struct Receiver<S> {
-    incoming: Option<(Next, S)>,
+    incoming: Option<(ExpectedPiece, S)>,
 }
 
 impl<S> Default for Receiver<S> {
@@ -63,7 +63,7 @@ impl<S: Sink> Receiver<S> {
         open: impl FnOnce() -> Result<S, S::Error>,
     ) -> Result<Option<(Arrival, S)>, S::Error> {
         let Piece { term, index, transfer, offset, .. } = *piece;
-        let this = Next { from, transfer, offset };
+        let this = ExpectedPiece { from, transfer, offset };
         if offset == 0 {
             // Drop the old sink first, because the new sink may need its space and file names.
             self.give_up();
@@ -76,7 +76,8 @@ impl<S: Sink> Receiver<S> {
         if piece.is_last() {
             return Ok(Some((Arrival { from, term, index, transfer }, sink)));
         }
-        self.incoming = Some((Next { offset: offset + piece.bytes.len() as u64, ..this }, sink));
+        self.incoming =
+            Some((ExpectedPiece { offset: offset + piece.bytes.len() as u64, ..this }, sink));
         Ok(None)
     }
 

@@ -6,7 +6,7 @@ use crate::Share;
 use crate::log::ballast;
 use crate::log::draft::Progress;
 use crate::log::encoder::END_BYTES;
-use crate::log::files::Handling;
+use crate::log::files::BallastAction;
 use crate::log::record::record_bytes;
 use crate::log::segment::SEGMENT_HEADER_BYTES;
 use crate::log::state::STATE_BYTES;
@@ -23,7 +23,7 @@ const ROUND_BYTES: u64 = 4096;
 
 /// Whether the file worker should create the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextSegment {
     /// A large enough spare segment already exists.
     IsThere,
     /// Another segment would exceed the log's size limit, so the log must be compacted first.
@@ -63,9 +63,9 @@ impl WriteQueue {
 
     /// Decides whether to create the next segment, assuming that the segments in `removed` are
     /// gone.
-    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> Next {
+    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> NextSegment {
         if let Some(draft) = self.draft {
-            return Next::Continue(draft);
+            return NextSegment::Continue(draft);
         }
         let spare = self.spare.as_ref().map(|spare| spare.name);
         let needed = match self.wanted {
@@ -73,7 +73,7 @@ impl WriteQueue {
             wanted => overhead(groups) + wanted + self.config.reserve_bytes,
         };
         if spare.is_some_and(|spare| needed <= u64::from(spare.bytes)) {
-            return Next::IsThere;
+            return NextSegment::IsThere;
         }
         let size = needed.next_multiple_of(ROUND_BYTES).max(self.usual_bytes());
         let size = size.min(self.config.segment_bytes);
@@ -88,13 +88,13 @@ impl WriteQueue {
         // One segment besides the active one is always allowed. Without it the log could neither
         // grow nor remove the active segment after compaction.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
-            return Next::IsTooMuch;
+            return NextSegment::IsTooMuch;
         }
-        u32::try_from(size).map_or(Next::IsTooMuch, Next::Make)
+        u32::try_from(size).map_or(NextSegment::IsTooMuch, NextSegment::Make)
     }
 
     pub(in crate::log) fn is_limited(&self, groups: usize) -> bool {
-        self.next_segment(&[], groups) == Next::IsTooMuch
+        self.next_segment(&[], groups) == NextSegment::IsTooMuch
     }
 
     pub(super) fn active_space(&self) -> u64 {
@@ -133,9 +133,9 @@ impl WriteQueue {
     }
 
     /// Decides whether the file worker should now empty or refill the ballast file.
-    pub(super) fn ballast_needs(&mut self) -> Option<Handling> {
+    pub(super) fn ballast_needs(&mut self) -> Option<BallastAction> {
         if self.ballast == ballast::State::Full {
-            return self.is_stuck().then_some(Handling::Empty);
+            return self.is_stuck().then_some(BallastAction::Empty);
         }
         let now = self.clock.now();
         let due = self.ballast_retry.is_none_or(|retry| now >= retry);
@@ -144,7 +144,7 @@ impl WriteQueue {
             return None;
         }
         self.ballast_retry = Some(now + self.config.retry_after);
-        Some(Handling::Fill)
+        Some(BallastAction::Fill)
     }
 
     /// Records the ballast state that the file worker has reported. If the file was just emptied, a
