@@ -9,7 +9,7 @@ use bytes::Bytes;
 /// Why bytes from a connection or a disk can't be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// They end too early.
+    /// The data ends too early.
     #[error("unexpected end of data")]
     Short,
     /// A number is too large for its field.
@@ -65,7 +65,7 @@ impl Reader {
         self.bytes.len() - self.at
     }
 
-    /// How far it has read.
+    /// The number of bytes read so far.
     pub fn position(&self) -> usize {
         self.at
     }
@@ -112,8 +112,8 @@ impl Reader {
         Err(DecodeError::Range)
     }
 
-    /// A varint that counts things of at least `bytes_each` bytes. So a false count can't make us
-    /// allocate more than was sent.
+    /// Reads a varint count of items that occupy at least `bytes_each` bytes each. Rejects a count
+    /// that exceeds the remaining data, so that a false count can't cause a huge allocation.
     ///
     /// # Errors
     /// [`DecodeError`].

@@ -12,7 +12,7 @@ use crate::id::NodeId;
 /// A group's members by role. The order of ids has no meaning; they are kept sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
-    /// Voters; during a joint change, those of the incoming configuration.
+    /// The voters. During joint consensus, these are the voters of the new configuration.
     pub voters: Vec<NodeId>,
     /// Members without a vote.
     pub learners: Vec<NodeId>,
@@ -28,7 +28,7 @@ impl Configuration {
         Self { voters: vec![node], ..Self::default() }
     }
 
-    /// True while a change is half done and both majorities are needed.
+    /// True during joint consensus, when a quorum needs a majority of both the old and new voters.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
@@ -56,7 +56,7 @@ impl Configuration {
         majority(&self.voters) && majority(&self.voters_outgoing)
     }
 
-    /// The bytes that snapshots contain: four counted lists of varints, in the order of the fields.
+    /// Encodes the configuration for a snapshot: one length-prefixed list of varints per field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for list in [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next] {
@@ -88,8 +88,8 @@ impl Configuration {
         Ok(read)
     }
 
-    /// The configuration after `change`, as raft computes it: several steps begin a joint
-    /// configuration, no steps end it. A fork keeps only its own members.
+    /// Returns the configuration after `change`, as raft-rs computes it. Several steps enter joint
+    /// consensus, and an empty change leaves it. A fork keeps only the members that it names.
     #[must_use]
     pub fn after(&self, change: &Change) -> Self {
         let mut next = if change.is_fork() { Self::default() } else { self.clone() };
@@ -107,7 +107,7 @@ impl Configuration {
             }
             match step {
                 MemberChange::Promote(_) | MemberChange::Fork(_) => next.voters.push(node),
-                // It still has a vote in the outgoing half.
+                // A demoted voter still votes in the old configuration until joint consensus ends.
                 MemberChange::AddLearner(_) if next.voters_outgoing.contains(&node) => {
                     next.learners_next.push(node);
                 }
@@ -155,8 +155,8 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member.
     Remove(NodeId),
-    /// A learner is a voter of the group that forks off here. Such a change has no other steps, and
-    /// is in the log of that group only.
+    /// Make a learner a voter of the child group that a shard split creates at this entry. Such a
+    /// change contains only `Fork` steps, and appears only in the child's log.
     Fork(NodeId),
 }
 
@@ -171,8 +171,8 @@ impl MemberChange {
     }
 }
 
-/// Steps that take effect together, through a joint configuration if there is more than one. No
-/// steps: leave the joint configuration.
+/// A membership change whose steps take effect together, through joint consensus if there are
+/// several. A change without steps leaves joint consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
     /// The steps.
@@ -187,7 +187,8 @@ impl Change {
         matches!(self.steps.first(), Some(MemberChange::Fork(_)))
     }
 
-    /// The bytes of a configuration entry: counted steps (tag, node), then the context.
+    /// Encodes the change for a log entry: the step count, each step's tag and node, then the
+    /// context.
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = Vec::new();
         put_varint(&mut out, self.steps.len() as u64);
@@ -218,8 +219,9 @@ impl Change {
         Ok(Self { steps, context: reader.rest() })
     }
 
-    /// Several steps go through an explicit joint configuration, which the node crate leaves
-    /// itself: raft's own `auto_leave` may never happen after a change of leaders.
+    /// Converts the change for raft-rs. Several steps enter joint consensus, which the node crate
+    /// leaves explicitly, because the `auto_leave` of raft-rs may never happen after a leader
+    /// change.
     pub(crate) fn to_raft(&self) -> ConfChangeV2 {
         let mut change = ConfChangeV2::default();
         let transition = if self.steps.len() > 1 {

@@ -2,7 +2,7 @@
 
 use quorate_env::DiskFile;
 
-/// Fills `bytes` from `offset` on. `UnexpectedEof` if the file ends before.
+/// Fills `bytes` from `file` at `offset`. Fails with `UnexpectedEof` if the file is too short.
 pub(crate) fn read_exact(
     file: &dyn DiskFile,
     bytes: &mut [u8],

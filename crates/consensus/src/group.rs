@@ -58,7 +58,8 @@ pub struct Pace {
     pub heartbeat_ticks: u32,
 }
 
-/// The size of an append, so that all those in flight fit into `share`.
+/// Returns the size limit of one append, so that all appends in flight to a follower fit within
+/// this member's `share` of the node's limits.
 fn append_bytes(share: crate::Share) -> u64 {
     share.of_u64(APPENDS_IN_FLIGHT as u64 * APPEND_BYTES) / APPENDS_IN_FLIGHT as u64
 }
@@ -85,43 +86,44 @@ impl Pace {
     }
 }
 
-/// What a group starts with.
+/// The parameters and the recovered state with which a group starts.
 #[derive(Clone, Debug)]
 pub struct GroupStart {
-    /// Which group.
+    /// The ID of the group.
     pub group: GroupId,
-    /// This node's number in it.
+    /// This node's ID in the group.
     pub node: NodeId,
-    /// Its timing.
+    /// The Raft timing parameters.
     pub pace: Pace,
     /// The hard state from the log.
     pub hard_state: HardState,
-    /// The members at `applied`.
+    /// The group's membership as of `applied`.
     pub configuration: Configuration,
     /// The last entry that the engine has applied.
     pub applied: Index,
     /// The newest snapshot file.
     pub snapshot: Option<SnapshotMark>,
-    /// The end of the log was cut in doubt: vote only for logs that reach this entry.
+    /// Set if recovery truncated log entries that this member may have acknowledged. The member
+    /// then votes only for candidates whose logs reach this entry.
     pub doubt: Option<Doubted>,
     /// Seed for the election timeouts.
     pub seed: u64,
-    /// When this process made sure that no other one acts for this member any more. For one
-    /// election timeout from then on it grants no vote, because it may have promised that to a
-    /// leader before it stopped.
+    /// When this process ensured that no other process runs this member. The member grants no vote
+    /// for one election timeout afterwards, because a leader's lease may rely on an acknowledgement
+    /// that the member sent before it stopped.
     pub since: Mono,
-    /// The time.
+    /// The current monotonic time.
     pub now: Mono,
 }
 
-/// What a member is doing.
+/// A member's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupRole {
-    /// Leads.
+    /// The member is the leader.
     Leader,
-    /// Asks for votes.
+    /// The member is requesting votes or pre-votes.
     Candidate,
-    /// Follows, or waits.
+    /// The member follows a leader, or is waiting for one.
     Follower,
 }
 
@@ -129,10 +131,11 @@ pub enum GroupRole {
 /// node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node leads, or none.
+    /// This node is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// Too much is uncommitted, or leadership is being transferred.
+    /// The group has a backlog of entries, the log is preparing its next segment, or a leadership
+    /// transfer or membership change is in progress.
     #[error("the Raft group is temporarily not accepting proposals")]
     Busy,
     /// The disk is full.
@@ -152,7 +155,7 @@ pub enum GroupError {
     /// The log can't be read.
     #[error(transparent)]
     Log(#[from] crate::log::LogError),
-    /// This version does not know an entry of the log.
+    /// This version can't decode a log entry.
     #[error("can't decode a log entry: {0}")]
     Entry(#[from] crate::codec::DecodeError),
     /// Log and snapshot contradict each other.
@@ -169,45 +172,46 @@ impl From<raft::Error> for GroupError {
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its place.
+    /// The entry's log index.
     pub index: Index,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// Its content.
+    /// The entry's content.
     pub body: Body,
 }
 
 /// What a committed entry contains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// The first entry of a term, or a refused change: nothing to do except count it.
+    /// A leader's first entry in its term, or a rejected membership change. Applying it only
+    /// advances the applied index.
     Empty,
-    /// Bytes of the node crate.
+    /// An opaque payload that the node crate proposed.
     Normal(Bytes),
-    /// A change of members, which the group has already applied.
+    /// A membership change, which the group has already applied.
     Change {
         /// The change with its context.
         change: Change,
-        /// The members from this entry on.
+        /// The group's membership from this entry on.
         configuration: Configuration,
     },
 }
 
-/// What [`Group::advance`] wants its owner to do. Reused from call to call.
+/// The work that [`Group::advance`] returns for the group's owner to perform. Reused across calls.
 #[derive(Debug, Default)]
 pub struct Output {
     /// Messages to send.
     pub messages: Vec<Outgoing>,
     /// Entries to apply, in order.
     pub committed: Vec<Committed>,
-    /// Finished read rounds. Everything that was committed when the round began has this index or a
-    /// lower one.
+    /// The number and read index of each completed read round (a leadership check with a quorum).
+    /// The read index covers every entry that was committed when the round began.
     pub reads: Vec<(u64, Index)>,
-    /// Members that need the snapshot file; answer each with [`Group::snapshot_sent`].
+    /// Members that need a snapshot. Report each transfer's result with [`Group::snapshot_sent`].
     pub send_snapshot: Vec<(NodeId, SnapshotMark)>,
     /// A received snapshot was accepted: the engine must switch to it now.
     pub install: Option<SnapshotMark>,
-    /// Role, term or leader have changed.
+    /// True if the role, the term or the leader has changed.
     pub role_changed: bool,
 }
 
@@ -218,18 +222,18 @@ pub struct Outgoing {
     pub to: NodeId,
     /// True for appends, which may be large and must not delay other messages.
     pub bulk: bool,
-    /// True for an append that no commit is expected to wait for.
+    /// True for an append that the owner may delay, because faster followers already form a quorum.
     pub may_wait: bool,
     message: Message,
 }
 
 impl Outgoing {
-    /// The bytes of its entries.
+    /// Returns the total size of the entry data in the message.
     pub fn entry_bytes(&self) -> usize {
         self.message.entries.iter().map(|entry| entry.data.len()).sum()
     }
 
-    /// The index of its first entry.
+    /// Returns the index of the first entry in the message.
     pub fn first_entry(&self) -> Option<Index> {
         self.message.entries.first().map(|entry| Index(entry.index))
     }
@@ -239,17 +243,18 @@ impl Outgoing {
         self.message.get_msg_type() == MessageType::MsgHeartbeat
     }
 
-    /// Appends its bytes.
+    /// Appends the encoded message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         message::encode(&self.message, out);
     }
 
-    /// Appends its bytes, up to its [tail](Self::tail).
+    /// Appends the encoded message to `out`, without its [tail](Self::tail).
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         message::encode_head(&self.message, out);
     }
 
-    /// Its last bytes, which may be many. They are shared with the log.
+    /// Returns the data of the last entry, which ends the encoded message. The data may be large,
+    /// so it is shared with the log instead of copied.
     pub fn tail(&self) -> Option<&Bytes> {
         message::tail(&self.message)
     }
@@ -272,7 +277,8 @@ pub struct Group {
     pace: Pace,
     log: SharedLog,
     waiting: VecDeque<HeldMessages>,
-    /// The last entry of a snapshot that the owner has switched to, until raft is told so.
+    /// The last index of a snapshot that the owner has installed, until raft-rs is notified that
+    /// the snapshot is applied.
     installed: Option<Index>,
     /// The term that is durable on the disk.
     durable_term: Term,
@@ -280,36 +286,38 @@ pub struct Group {
     rounds: VecDeque<reads::ReadRound>,
     next_round: u64,
     asking: reads::Asking,
-    /// The followers whose last acknowledgement came after those of a quorum.
+    /// The followers that commits do not depend on: their latest acknowledgement arrived after a
+    /// quorum already had the entries.
     spare: Vec<NodeId>,
-    /// How many more writes of the log must not block the loop.
+    /// How many more log writes must run on the worker thread, to keep the event loop responsive.
     writes_on_lane: u8,
     guard: guard::Guard,
     commit_at_start: Index,
-    /// The highest commit index that a leader has told, with its term: see [`commits`].
+    /// The highest term and commit index that a leader has announced: see [`commits`].
     learned_commit: (Term, Index),
     seed: u64,
     attempts: u64,
     timeout_for: (u64, u64),
     was: (StateRole, u64, u64),
     elections_won: u64,
-    /// True until everything is applied that was committed at the start, and no learner is awaited.
+    /// True until the member has applied the entries that were committed when it started, and has
+    /// stopped waiting for learners.
     starting: bool,
-    /// For how many ticks no node has led us, while raft-rs did not count them yet.
+    /// The ticks without a leader during start-up, which the election timer has not counted yet.
     unled_ticks: usize,
     early_order: Option<Box<handover::EarlyOrder>>,
-    /// The owner has more committed entries than it can apply, so no more are accepted.
+    /// The owner has a backlog of committed entries to apply, so the group accepts no new entries.
     crowded: bool,
-    /// Its part of [`UNCOMMITTED_BYTES`]. Proposals wait beyond it.
+    /// This member's share of [`UNCOMMITTED_BYTES`]. Above this limit, new proposals must wait.
     uncommitted_max: usize,
     /// True when the log had no space for the last entry that was to be appended.
     starved: Cell<bool>,
-    /// Ticks since this node was elected; 0 when it does not lead.
+    /// Ticks since this node was elected; 0 if it is not the leader.
     led_ticks: u32,
-    /// The members that answered in the election timeout before this one.
+    /// The members that responded to this leader during the previous election timeout.
     answered: Vec<NodeId>,
     followers: followers::Followers,
-    /// Only in the learner of a split.
+    /// Set only while this member is a learner that waits to fork off in a shard split.
     fork: Option<Box<fork::AwaitedFork>>,
     observer: Option<Rc<dyn GroupObserver>>,
 }
@@ -322,13 +330,13 @@ impl std::fmt::Debug for Group {
 
 /// The most bytes of entries in one append.
 const APPEND_BYTES: u64 = 1024 * 1024;
-/// How many appends to one follower may wait for an answer.
+/// The maximum number of unacknowledged appends per follower.
 const APPENDS_IN_FLIGHT: usize = 64;
 /// The most bytes that may be proposed but not committed. Beyond it proposals are refused with
 /// [`ProposeError::Busy`].
 const UNCOMMITTED_BYTES: usize = 256 * 1024 * 1024;
-/// The most bytes of entries handed out for applying at once, unless one entry has more. The owner
-/// sends no heartbeat while it applies them, and each few bytes may add an element.
+/// The most bytes of committed entries in one batch to apply, unless a single entry is larger. The
+/// owner sends no heartbeat while it applies a batch, and every few bytes may insert an element.
 const COMMITTED_BYTES: u64 = 256 * 1024;
 
 impl Group {
@@ -401,9 +409,9 @@ impl Group {
         Ok(group)
     }
 
-    /// A member without others leads at once: nobody else could win, and waiting for a timeout
-    /// would only delay the first command. It first applies everything that is committed, because
-    /// raft-rs reads all of that at once before it asks for votes.
+    /// Ends the start-up phase once all committed entries are applied, because raft-rs reads all
+    /// unapplied ones at once before it campaigns. A sole voter then campaigns immediately: no
+    /// other member could win, and waiting for a timeout would only delay the first command.
     fn lead_alone(&mut self) -> Result<(), LogFailed> {
         let log = &self.raw.raft.raft_log;
         if !self.starting || log.applied < log.committed {
@@ -426,19 +434,19 @@ impl Group {
     /// serves clients.
     fn count_unled(&mut self) {
         let raft = &mut self.raw.raft;
-        // When there is a leader, the same counter limits our promise to it, which every message of
-        // the leader renews.
+        // If there is a leader, `election_elapsed` also measures how long this member refuses to
+        // vote for others. The leader's lease relies on that, so the counter must not jump ahead.
         if raft.leader_id != INVALID_ID {
             return;
         }
         let timeout = raft.randomized_election_timeout();
-        // Members that are ready at the same time must not ask for votes together. So a part of the
-        // random timeout, which keeps them apart, is left.
+        // Keep a part of the random timeout, so that members that become ready at the same time do
+        // not campaign simultaneously.
         let left = 1 + timeout.saturating_sub(self.pace.election_ticks as usize) / 4;
         raft.election_elapsed = self.unled_ticks.min(timeout.saturating_sub(left));
     }
 
-    /// Reports everything from now on to `observer`.
+    /// Reports the group's events to `observer` from now on.
     pub fn observe(&mut self, observer: Rc<dyn GroupObserver>) {
         self.observer = Some(observer);
     }
@@ -448,13 +456,14 @@ impl Group {
         self.commit_at_start
     }
 
-    /// True while no campaign may begin. raft-rs would read the whole log that is still to be
-    /// replayed at once, or look for the entries below a new snapshot, and panic.
+    /// True while the member must not campaign, because it is replaying its log or installing a
+    /// snapshot. raft-rs would read all unapplied entries at once, or look for the entries that the
+    /// snapshot replaced and panic.
     fn is_loading(&self) -> bool {
         self.starting || self.installed.is_some()
     }
 
-    /// Counts one tick.
+    /// Advances the election and heartbeat timers by one tick.
     pub fn tick(&mut self) {
         self.age_order();
         if self.is_loading() {
@@ -491,11 +500,11 @@ impl Group {
         }
     }
 
-    /// Takes a message from another member. A message that can't be used is dropped, because Raft
-    /// repeats it.
+    /// Processes a Raft message from another member. A message that can't be processed now is
+    /// dropped, because Raft retries.
     ///
     /// # Errors
-    /// The bytes are not a message, or name another sender.
+    /// The bytes are not a valid message, or the message names the wrong sender or receiver.
     pub fn step(
         &mut self,
         from: NodeId,
@@ -504,10 +513,10 @@ impl Group {
     ) -> Result<(), crate::codec::DecodeError> {
         let mut message = message::decode(bytes)?;
         if message.get_msg_type() == MessageType::MsgHeartbeat {
-            // The commit index is only a hint, but raft-rs panics when it is beyond our log. A
-            // leader may remember more of our log than we still have after it was cut in doubt.
+            // The commit index is only a hint, but raft-rs panics if it is beyond our log. That can
+            // happen after recovery has truncated entries that this member had acknowledged.
             message.commit = message.commit.min(self.raw.raft.raft_log.last_index());
-            // Reads wait for the answer to a heartbeat with a context.
+            // A heartbeat with a context belongs to a read round, so reads wait for our response.
             if !message.context.is_empty() {
                 self.keep_loop_free();
             }
@@ -521,7 +530,8 @@ impl Group {
         if message.from != from.0 || message.to != self.node.0 {
             return Err(crate::codec::DecodeError::Range);
         }
-        // An answer to the parent would give it the child's term.
+        // After a shard split, ignore messages from the parent group. A response would make the
+        // sender adopt the child group's term.
         if fork::is_fork_between(message.term, self.raw.raft.term) {
             return Ok(());
         }
@@ -546,14 +556,14 @@ impl Group {
         Ok(())
     }
 
-    /// A follower without space drops appends before raft sees them: what raft accepts must be
-    /// written.
+    /// Returns true if this member has space for the entries in `message`. If not, the caller drops
+    /// the append before raft-rs sees it, because entries that raft-rs accepts must be written.
     fn has_space_for(&self, message: &Message) -> bool {
         let bytes: usize =
             message.entries.iter().map(|entry| entry.data.len() + ENTRY_OVERHEAD).sum();
         let mut log = self.log.borrow_mut();
-        // Entries that don't fit into one segment are written in parts, so they must not be refused
-        // for ever.
+        // An append that is larger than a segment is written in several batches. Check only for one
+        // batch, or the append would be dropped forever.
         let piece = (bytes as u64).min(log.batch_bytes_max() / 2);
         if bytes == 0 || self.is_crowded() {
             return bytes == 0;
@@ -568,26 +578,26 @@ impl Group {
         &self.log
     }
 
-    /// True while entries come faster than they are applied, and too many wait in memory.
+    /// True while entries arrive faster than they are applied, and too many wait in memory.
     fn is_crowded(&self) -> bool {
         let log = &self.raw.raft.raft_log;
         self.crowded || (log.applied < log.committed && self.raw.store().is_overfull(log.applied))
     }
 
-    /// Keeps the entries in memory and on their way to another part of the process.
+    /// Limits the append size and the entry cache to a new `share` of the node's limits.
     pub fn keep_to(&mut self, share: crate::Share) {
         self.raw.raft.max_msg_size = append_bytes(share);
         self.raw.mut_store().keep_to(share);
     }
 
-    /// Tells whether the owner has more committed entries than it can apply now. Appends are then
-    /// dropped and proposals refused, as when the log has no space.
+    /// Sets whether the owner has more committed entries than it can apply now. If so, the group
+    /// drops appends and refuses proposals, as it does when the log has no space.
     pub fn set_crowded(&mut self, crowded: bool) {
         self.crowded = crowded;
     }
 
-    /// Proposes an entry with bytes of the node crate. It is appended at the returned index and
-    /// term. On an error it is not appended at all.
+    /// Proposes an entry with the opaque payload `data`, and returns the index and term at which it
+    /// was appended. On an error, nothing is appended.
     ///
     /// # Errors
     /// [`ProposeError`].
@@ -617,11 +627,11 @@ impl Group {
         self.raw.raft.raft_log.unstable_entries().last().map(|entry| entry.data.clone())
     }
 
-    /// Whether this node leads and its log could take a proposal of `bytes` now. A large one may
-    /// still be refused when the disk is full.
+    /// Checks that this node is the leader and that its log can accept a proposal of `bytes` now. A
+    /// large proposal may still be refused later if the disk is full.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the proposal can't be accepted now.
     pub fn accepts(&self, bytes: usize) -> Result<(), ProposeError> {
         self.check_leading()?;
         if self.is_crowded() || self.raw.raft.uncommitted_size() > self.uncommitted_max {
@@ -666,13 +676,13 @@ impl Group {
         Ok(())
     }
 
-    /// True while an entry is being written to the local disk. The next one waits, so that batches
-    /// form.
+    /// True while entries are being written to the local disk. The owner delays its next proposal
+    /// until then, so that requests accumulate into batches.
     pub fn is_writing(&self) -> bool {
         self.waiting.iter().any(|waiting| waiting.entries)
     }
 
-    /// What this member is doing.
+    /// This member's Raft role.
     pub fn role(&self) -> GroupRole {
         match self.raw.raft.state {
             StateRole::Leader => GroupRole::Leader,
@@ -681,17 +691,17 @@ impl Group {
         }
     }
 
-    /// True for a candidate that only asks whether it could win, and has not raised its term.
+    /// True for a candidate in the pre-vote phase, which has not incremented its term.
     pub fn is_pre_candidate(&self) -> bool {
         self.raw.raft.state == StateRole::PreCandidate
     }
 
-    /// The member that got this one's vote in the current term.
+    /// The candidate that this member voted for in the current term.
     pub fn vote(&self) -> Option<NodeId> {
         Some(NodeId(self.raw.raft.vote)).filter(|vote| vote.0 != INVALID_ID)
     }
 
-    /// The ticks that the election timer has counted, and the ticks at which it runs out.
+    /// Returns the election timer's elapsed ticks and its timeout in ticks.
     pub fn election_timer(&self) -> (usize, usize) {
         (self.raw.raft.election_elapsed, self.raw.raft.randomized_election_timeout())
     }
@@ -738,25 +748,27 @@ impl Group {
     }
 }
 
-/// The log may also lack space because its next segment is still being made.
+/// Returns the error for a log without space. Unless the disk is full, the condition is temporary,
+/// for example while the log creates its next segment.
 fn no_space(log: &Log) -> ProposeError {
     if log.is_disk_full() { ProposeError::Full } else { ProposeError::Busy }
 }
 
-/// The space that a node needs to accept writes at all: this many bytes, or this part of a small
-/// segment.
+/// Returns the free log space that a node needs to accept any write: `ORDINARY_BYTES`, or a
+/// fraction of a segment if segments are small.
 fn ordinary(log: &Log) -> u64 {
     ORDINARY_BYTES.min(log.usual_bytes().min(log.batch_bytes_max()) / ORDINARY_PART)
 }
 
 const ORDINARY_BYTES: u64 = 2 * 1024 * 1024;
 const ORDINARY_PART: u64 = 8;
-/// When the space is less than this part of an ordinary proposal, there is none.
+/// On a full disk, the log counts as exhausted below `ordinary(log) / LAST_PART` free bytes.
 const LAST_PART: u64 = 32;
-/// More than the record header and Raft's own fields take.
+/// An upper bound for the size of an entry's record header and Raft fields.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// A snapshot may be ahead of the commit index in the log's hard state.
+/// Converts the hard state for raft-rs. Raises the commit index to `applied`, because a snapshot
+/// may be ahead of the persisted commit index.
 fn to_raft(state: HardState, applied: Index) -> raft::eraftpb::HardState {
     raft::eraftpb::HardState {
         term: state.term.0,

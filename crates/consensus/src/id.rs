@@ -3,11 +3,11 @@
 
 use std::fmt;
 
-/// One Raft group: one order of entries. Every message and every log record names it.
+/// The ID of a Raft group, which has its own log. Every message and log record carries this ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 
-/// One process of the cluster. Never reused; zero means none.
+/// The ID of a node in the cluster. IDs are never reused; zero means no node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 

@@ -18,14 +18,14 @@ use crate::Term;
 /// at most 0.05 %; virtual machines with broken timers have been seen at a few percent.
 pub const RATE_BOUND_PERCENT: u32 = 10;
 
-/// The time in which the leader may read alone.
+/// The period during which the leader may serve reads without contacting a quorum.
 #[derive(Debug)]
 pub(crate) struct LeaderLease {
     length: Duration,
     term: Term,
     until: Mono,
-    /// The term in which leadership was transferred. The TimeoutNow message may arrive late, and
-    /// the election that it starts ignores every follower's promise.
+    /// The term in which a leadership transfer began, and which gets no further lease. `TimeoutNow`
+    /// may arrive late, and followers vote in the resulting election despite the lease.
     barred: Option<Term>,
 }
 
@@ -38,7 +38,7 @@ impl LeaderLease {
         Self { length, term: Term(0), until: Mono::default(), barred: None }
     }
 
-    /// A quorum of `term` has acknowledged a message that was sent at `sent`.
+    /// Extends the lease, because a quorum in `term` acknowledged a message sent at `sent`.
     pub(crate) fn acknowledged(&mut self, term: Term, sent: Mono) {
         if self.barred == Some(term) {
             return;
@@ -50,7 +50,7 @@ impl LeaderLease {
         self.until = self.until.max(until);
     }
 
-    /// Leadership of `term` is about to be transferred.
+    /// Gives up the lease for the rest of `term`, before a leadership transfer.
     pub(crate) fn give_up(&mut self, term: Term) {
         self.barred = Some(term);
         self.until = Mono::default();

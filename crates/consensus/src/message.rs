@@ -17,8 +17,8 @@ use crate::{Index, NodeId, Term};
 
 /// Entry kinds, as stored in the log and sent to other members.
 pub(crate) mod kind {
-    /// An entry with bytes of the node crate. An empty one is the first entry of a leader in its
-    /// term.
+    /// An entry with an opaque payload of the node crate. A leader's first entry in its term has an
+    /// empty payload.
     pub(crate) const NORMAL: u8 = 0;
     /// A [`crate::configuration::Change`].
     pub(crate) const CHANGE: u8 = 1;
@@ -29,7 +29,8 @@ const CONTEXT: u8 = 1 << 1;
 const ENTRIES: u8 = 1 << 2;
 const REQUEST_SNAPSHOT: u8 = 1 << 3;
 
-/// Only these are sent. A snapshot is announced by its transfer.
+/// The message types that are sent to peers, with their wire tags. `MsgSnapshot` is not among them,
+/// because the snapshot transfer replaces it.
 const KINDS: [(u8, MessageType); 9] = [
     (1, MessageType::MsgAppend),
     (2, MessageType::MsgAppendResponse),
@@ -42,7 +43,7 @@ const KINDS: [(u8, MessageType); 9] = [
     (9, MessageType::MsgRequestPreVoteResponse),
 ];
 
-/// True for the kinds that are sent.
+/// True if messages of this type are sent to peers.
 pub(crate) fn travels(kind: MessageType) -> bool {
     tag(kind).is_some()
 }
@@ -51,7 +52,7 @@ fn tag(kind: MessageType) -> Option<u8> {
     KINDS.iter().find(|(_, known)| *known == kind).map(|(tag, _)| *tag)
 }
 
-/// What an observer is told about `message`; `None` for a kind that is not sent.
+/// Summarizes `message` for an observer; `None` for a message type that is not sent to peers.
 #[cold]
 pub(crate) fn summary(message: &Message) -> Option<Sent> {
     let (kind, is_response) = match message.get_msg_type() {
@@ -82,7 +83,8 @@ pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
     out.extend_from_slice(tail(message).map_or(&[], Bytes::as_ref));
 }
 
-/// The bytes with which `message` ends: those of its last entry. A large entry is sent alone.
+/// Returns the data of the last entry, which ends the encoded message. A large entry is always the
+/// last one, because it is sent alone.
 pub(crate) fn tail(message: &Message) -> Option<&Bytes> {
     message.entries.last().filter(|_| travels(message.get_msg_type())).map(|last| stored(last).1)
 }
@@ -174,7 +176,7 @@ pub(crate) fn decode(bytes: Bytes) -> Result<Message, DecodeError> {
     Ok(message)
 }
 
-/// Checks what raft-rs relies on and would panic about.
+/// Rejects messages that violate invariants on which raft-rs would panic.
 fn check(message: &Message) -> Result<(), DecodeError> {
     if message.term == 0 || message.from == 0 {
         return Err(DecodeError::Range);
@@ -189,8 +191,8 @@ fn check(message: &Message) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// A log entry in the form of raft-rs. For a change of members it is the protobuf that raft-rs
-/// parses, built from steps that we have checked.
+/// Converts a log entry to a raft-rs entry. For a membership change, it builds the protobuf that
+/// raft-rs parses from steps that this crate has validated.
 pub(crate) fn from_log(entry: &LogEntry) -> Result<Entry, DecodeError> {
     let mut out = Entry { index: entry.index.0, term: entry.term.0, ..Entry::default() };
     match entry.kind {
@@ -201,7 +203,7 @@ pub(crate) fn from_log(entry: &LogEntry) -> Result<Entry, DecodeError> {
             // Writing to memory fails only for an uninitialized message, which proto3 does not
             // have.
             out.data = change.to_raft().write_to_bytes().unwrap_or_default().into();
-            // The context has our own bytes, and `to_log` returns them unchanged.
+            // The context keeps our encoding of the change, which `to_log` returns unchanged.
             out.context = entry.data.clone();
         }
         other => return Err(DecodeError::Tag(other.into())),
@@ -209,13 +211,13 @@ pub(crate) fn from_log(entry: &LogEntry) -> Result<Entry, DecodeError> {
     Ok(out)
 }
 
-/// An entry of raft-rs in the form for the log and for other members.
+/// Converts a raft-rs entry to the form that is written to the log and sent to other members.
 pub(crate) fn to_log(entry: &Entry) -> LogEntry {
     let (kind, data) = stored(entry);
     LogEntry { index: Index(entry.index), term: Term(entry.term), kind, data: data.clone() }
 }
 
-/// The kind and the bytes of an entry in that form.
+/// Returns the kind and the data with which `entry` is written to the log and sent to peers.
 fn stored(entry: &Entry) -> (u8, &Bytes) {
     match entry.get_entry_type() {
         EntryType::EntryNormal => (kind::NORMAL, &entry.data),

@@ -6,24 +6,24 @@ use crate::{Index, NodeId, Term};
 /// An entry that is appended to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Its index.
+    /// The entry's index.
     pub index: Index,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// The term of the entry before it; `None` if the log no longer knows it.
+    /// The term of the preceding entry; `None` if the log no longer knows it.
     pub before: Option<Term>,
-    /// A checksum of its content.
+    /// A checksum of the entry's content.
     pub print: u32,
 }
 
-/// A moment at which a fault does the most harm.
+/// A critical point in the protocol, at which an injected fault does the most harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     /// A leader tells its successor to start an election.
     HandsOver,
     /// A leader has appended a change of members.
     ChangesMembers,
-    /// A member cuts its log.
+    /// A member compacts its log.
     CutsLog,
     /// A leader checks with a quorum whether it still leads.
     AsksQuorum,
@@ -36,19 +36,19 @@ pub struct Sent {
     pub kind: &'static str,
     /// True for the response to a request of this kind.
     pub is_response: bool,
-    /// True for a response that says no.
+    /// True for a response that rejects the request.
     pub is_rejection: bool,
     /// The receiver.
     pub to: NodeId,
     /// The term in the message. In a pre-vote it is the term that an election would have.
     pub term: Term,
-    /// How many entries it carries.
+    /// The number of entries in the message.
     pub entries: usize,
 }
 
-/// Observes the groups of a run.
+/// Observes the Raft groups in a simulation, test or demo.
 ///
-/// Must: change nothing, because it is called in the middle of an operation.
+/// An observer must not modify the group, because it is called in the middle of an operation.
 pub trait GroupObserver {
     /// `node` sends its vote for `candidate`, which may be itself.
     fn voted(&self, node: NodeId, term: Term, candidate: NodeId);
@@ -56,7 +56,7 @@ pub trait GroupObserver {
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>);
     /// `node` appends an entry.
     fn appended(&self, node: NodeId, entry: Appended);
-    /// `node` has reached such a moment.
+    /// `node` has reached the critical point `moment`.
     fn at(&self, node: NodeId, moment: Moment);
     /// A member sends a message.
     fn sent(&self, _: Sent) {}

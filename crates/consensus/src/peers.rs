@@ -55,7 +55,7 @@ pub enum LinkKind {
     Bulk,
 }
 
-/// How many messages of a handshake can be decoded from `bytes`.
+/// Returns how many of the handshake decoders (HELLO and WELCOME) accept `bytes`, for fuzzing.
 pub(crate) fn decode_handshake(bytes: &bytes::Bytes) -> usize {
     usize::from(Hello::decode(bytes.clone()).is_ok())
         + usize::from(Welcome::decode(bytes.clone()).is_ok())
@@ -67,11 +67,12 @@ pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
     std::iter::from_fn(|| deframer.take(buffer).ok().flatten()).count()
 }
 
-/// Decides about handshakes; the node crate implements it.
+/// Decides which peers may connect, and describes this node to them. The node crate implements it.
 pub trait Admission {
-    /// This node's info at present.
+    /// Returns this node's current handshake information.
     fn info(&self) -> NodeInfo;
-    /// What it says when it calls this member. That differs only across a split.
+    /// Returns the handshake information to send to the given member. It differs from `info` only
+    /// between the parent and the child of a shard split.
     fn info_for(&self, _: NodeId) -> NodeInfo {
         self.info()
     }
@@ -79,32 +80,32 @@ pub trait Admission {
     fn memory_capacity_bytes(&self) -> u64 {
         0
     }
-    /// Decides whether the peer behind `hello`, which has proved that it knows the secret, may send
-    /// us messages. Otherwise returns the reason, for the peer's log. If this node waits to be
-    /// added, this may make it the member that the peer names; the future resolves when that is
-    /// durable. Also takes the word of [`Purpose::TakenOver`].
+    /// Decides whether the authenticated peer that sent `hello` may send us messages. An error is
+    /// the reason to show in the peer's log. If this node is waiting to be added, it may adopt the
+    /// member ID that `hello` names; the future then resolves once that ID is durable. Also handles
+    /// [`Purpose::TakenOver`] notifications.
     fn admit(&self, hello: Hello) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
     /// Whether an accepted process, known by its `info`, may still send us messages; called
     /// whenever something from it arrives. If not, the connection is closed, and the peer learns
     /// the reason when it connects again.
     fn listens_to(&self, info: &NodeInfo) -> bool;
-    /// An accepted process, known by its `info`, begins or stops sending to us on one connection.
+    /// Reports that an incoming connection from the accepted process `info` has opened or closed.
     fn speaks(&self, info: &NodeInfo, begins: bool);
-    /// How many beats may be left out, plus one, on the links to and from `node`. The smaller
-    /// number of both ends counts.
+    /// Returns the factor by which to lengthen the keepalive interval on the links to and from
+    /// `node`. The smaller of the two ends' factors applies.
     fn stretch(&self, node: NodeId) -> u32 {
         let _ = node;
         1
     }
-    /// What a peer has said about itself when it accepted our connection.
+    /// Checks the information and wall clock of a peer that has accepted our connection.
     ///
     /// # Errors
-    /// Why we refuse it; the connection is closed.
+    /// The reason why this node rejects the peer; the connection is then closed.
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String>;
-    /// The node at the address of member `by` has proved that it knows the secret, and refuses us
+    /// Reports that the authenticated node at the address of member `by` rejected our connection
     /// because of `reason`.
     fn turned_away(&self, by: NodeId, reason: &str);
-    /// A node without a cluster asks to be added; the returned future gives the answer.
+    /// Handles a join request from a node without a cluster. The future resolves to the result.
     fn add_member(
         &self,
         info: NodeInfo,
@@ -128,7 +129,8 @@ impl std::fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Starts without links. A member that sends nothing for some election timeouts counts as gone.
+    /// Creates an empty set of links. A link is closed if its peer sends nothing for several
+    /// election timeouts.
     pub fn new(
         env: Env,
         secret: Secret,
@@ -140,13 +142,13 @@ impl Peers {
         Rc::new(Self { env, secret, admission, inbox, beat_every, links: RefCell::default() })
     }
 
-    /// Keeps the queues of the present links to this part of the process. New ones get the inbox's.
+    /// Limits the queues of existing links to `share`. New links use the inbox's share.
     pub fn keep_to(&self, share: crate::Share) {
         self.links.borrow().values().for_each(|link| link.keep_to(share));
     }
 
-    /// Keeps links to exactly these members (number, instance, address). This node must not be
-    /// among them.
+    /// Opens and closes links so that they match `members` (node ID, instance, address), which must
+    /// not include this node.
     pub fn keep(&self, members: &[(NodeId, u64, String)]) {
         let mut links = self.links.borrow_mut();
         links.retain(|(node, _), link| {
@@ -193,7 +195,7 @@ impl Peers {
         self.send_with_tail(to, link_kind, kind, write, None)
     }
 
-    /// The same for a payload that ends with `tail`. A large one is not copied.
+    /// Like `send`, for a payload that ends with `tail`. A large tail is not copied.
     pub fn send_with_tail(
         &self,
         to: NodeId,
@@ -216,8 +218,8 @@ impl Peers {
         self.links.borrow().get(&(to, link_kind)).map_or(0, |link| link.queued_bytes())
     }
 
-    /// Serves a connection that a peer has opened, until it ends. One that passes on a request of a
-    /// client, or is for a shard, is returned instead.
+    /// Serves an incoming connection until it ends. A connection that relays a client request, or
+    /// that is for a shard, is returned to the caller after the handshake instead.
     pub async fn serve(&self, stream: Box<dyn Stream>) -> Option<(Hello, Box<dyn Stream>)> {
         let Self { env, secret, admission, inbox, beat_every, .. } = self;
         accept(env, secret, &**admission, inbox, *beat_every, stream).await
@@ -226,7 +228,7 @@ impl Peers {
     /// Opens a connection to the member `to`, for [`Purpose::Relay`] or [`Purpose::Shard`].
     ///
     /// # Errors
-    /// Why there is none, for people.
+    /// A human-readable reason why the connection failed.
     pub async fn open(
         &self,
         to: NodeId,

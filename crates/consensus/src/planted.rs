@@ -24,7 +24,7 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// Things count as durable before they are.
+    /// A member treats log writes as durable before the fsync completes.
     ReplyBeforeFsync,
     /// A vote is not written to the disk.
     VoteNotPersisted,
@@ -38,13 +38,13 @@ bugs! {
     ReadBeforeOwnTermCommit,
     /// A leader reads without asking the other members.
     ReadWithoutQuorum,
-    /// A follower takes everything in its log for committed.
+    /// A follower treats every entry in its log as committed.
     ApplyBeforeCommit,
     /// The records of a snapshot are added to the old state instead of replacing it.
     SnapshotOverlays,
     /// A restored snapshot gets the wrong index.
     SnapshotWithoutIndex,
-    /// The log is cut before the snapshot is durable.
+    /// The log is compacted before the snapshot is durable.
     LogCutTooEarly,
     /// A batch is sent again if the leader did not answer in time.
     ForwardRetried,
@@ -56,7 +56,7 @@ bugs! {
     MembersWithoutJoint,
     /// A record that was torn in the middle counts as complete.
     TornTailAccepted,
-    /// A log that was cut in doubt does not limit votes.
+    /// A member votes normally although recovery truncated entries that it may have acknowledged.
     DoubtIgnored,
     /// A node that loses leadership tells its clients that nothing was applied.
     LostLeadIsNotApplied,
@@ -64,28 +64,28 @@ bugs! {
     TimestampsAhead,
     /// A client that waited too long is told that nothing was applied.
     TimeoutIsNotApplied,
-    /// A read is placed between its session's writes although they have already been sent.
+    /// A read is ordered among its session's writes although those writes were already sent.
     ReadPlacedTooLate,
-    /// A node hands its waiting clients to a new leader before it knows what the old one has popped
-    /// for them.
+    /// A node registers its blocked clients with a new leader before it knows which elements the
+    /// old leader popped for them.
     TicketsHandedInEarly,
-    /// Entries and scripts run on the loop to their end, however much work they are.
+    /// Entries and scripts run to completion on the event loop, without a work budget.
     NoBudget,
     /// Clients keep their caches when their node installs a snapshot.
     SnapshotKeepsCaches,
-    /// Clients keep their caches while their node hears of no writes.
+    /// Clients keep their caches although their node is cut off and may have missed writes.
     CutOffKeepsCaches,
     /// A watch "from now" starts at the revision of its node, which may be behind.
     WatchWithoutBarrier,
-    /// A watcher whose next changes were compacted goes on after them.
+    /// A watcher silently skips changes that were compacted.
     WatchSkipsCompacted,
     /// A watcher gets only the first change of a revision.
     WatchSplitsRevisions,
     /// A watcher that catches up gets no previous values.
     PassWithoutPrevKv,
-    /// Requested progress is sent while a watcher is still behind.
+    /// A requested progress notification is sent while a watcher is still behind.
     ProgressBeforeEvents,
-    /// A node that is behind sends progress below the start of a watcher.
+    /// A lagging node sends a progress notification below a watcher's start revision.
     ProgressBelowStart,
     /// A step of the lease clock counts the time of the steps before it again.
     LeaseClockCountsAgain,
@@ -93,81 +93,82 @@ bugs! {
     AnyAskerConfirms,
     /// The answer to a read request also serves the requests that were sent after it.
     AnswerServesLaterReads,
-    /// A follower commits up to the index that it is told, whatever its log has there.
+    /// A follower commits up to the announced index without checking the term of its entry there.
     CommitWithoutTerm,
-    /// A wide read between writes gets the state after their entry.
+    /// A read of many keys between pipelined writes sees the state after their whole entry.
     ViewTakenLate,
-    /// An attempt in the entry of its push does not count as under way.
+    /// A blocked client's pop that shares an entry with the push is not marked as in progress.
     CarriedTwice,
-    /// A push that may leave nothing gets its attempts without a trial.
+    /// Blocked clients' pops are added without a trial run after a push that may leave no element.
     PushInDoubtIsSure,
-    /// So does a transaction that writes awaited keys several times.
+    /// Blocked clients' pops are added without a trial run after several writes in a transaction.
     TransactionIsSure,
-    /// The next entry does not wait for the clients that had no space behind their push.
+    /// The next entry overtakes blocked clients whose pops did not fit into the entry of the push.
     LeftClientsOvertaken,
-    /// An attempt is refused for the memory that the parts before it have taken.
+    /// A blocked client's pop is refused because earlier requests in its entry used up the memory.
     AttemptRefusedBehindPush,
     /// An entry can't end within a forwarded batch.
     BatchCannotEnd,
-    /// A part may take the data beyond the ceiling.
+    /// A request may grow the data beyond the hard memory limit.
     CeilingIgnored,
-    /// A member answers the rest of a batch that was applied in part as if it was lost.
+    /// A member treats the remainder of a partly applied forwarded batch as lost.
     RestOfBatchLost,
-    /// A bundle waits for the heartbeat, although a commit is overdue.
+    /// Delayed appends to a slower follower wait for the heartbeat, although a commit is overdue.
     OverdueBundleWaits,
-    /// A spare follower writes its log on the loop, too.
+    /// A follower that the quorum does not need also writes its log on the event loop.
     SpareWritesOnLoop,
-    /// A VM that is kept finds a compiled function by its name, also after it was replaced.
+    /// A reused script VM runs a cached function although the function was replaced.
     KeptVmRunsOldFunction,
     /// A snapshot resumes after the pieces that were sent, not after those that have arrived.
     ResumeSkipsLostPieces,
     /// A voter gives up its vote in one change of members, and a spare gets it in the next.
     SwapInTwoSteps,
-    /// A file of the archive goes on to the end of the log, which may not be committed.
+    /// An archive file extends to the end of the log, including uncommitted entries.
     UncommittedArchived,
-    /// The log is cut although the archive still lacks its entries.
+    /// The log is compacted before its entries are archived.
     LogCutBeforeArchive,
     /// A restore ends early where a file of the archive is missing.
     MissingFileIgnored,
-    /// The revisions of a restored cluster jump from its target, not from the end of the archive.
+    /// A restored cluster's revision jump starts at the restore target, not at the archive's end.
     JumpFromTarget,
     /// The router sends some commands to the wrong shard. That alone must do no harm.
     Misroutes,
-    /// The same, and a shard applies writes to slots that it does not own.
+    /// The router misroutes commands, and a shard applies writes to slots that it does not own.
     MisroutedWriteApplied,
-    /// The same, and a shard answers reads of slots that it does not own.
+    /// The router misroutes commands, and a shard serves reads of slots that it does not own.
     MisroutedReadAnswered,
-    /// A shard's directory that was lost is made again with the instance of the root.
+    /// A lost shard directory is recreated with the instance ID of the node's root group member.
     LostShardKeepsInstance,
     /// The root removes a machine that still votes in a shard.
     RemovalIgnoresShards,
-    /// The root removes a machine by what a member of a shard knows, which may be behind.
+    /// The root group removes a node based on a shard member's possibly stale view.
     RemovalOnStaleShard,
-    /// A shard's leader changes its members by a root that may be behind.
+    /// A shard's leader changes its membership based on a possibly stale view of the root group.
     RemovalOnStaleRoot,
     /// A machine that has lost its vote in the root keeps it in the shards.
     ShardsKeepVotes,
-    /// A machine deletes its member as soon as the root wants it elsewhere.
+    /// A node deletes its voting replica as soon as the root group assigns the replica elsewhere.
     DropsOnRootsWish,
-    /// A shard that moves takes a vote away before it has given one.
+    /// A shard move demotes the old voter before it promotes the new voter.
     MoveTakesVoteFirst,
-    /// The root's leader replaces the members of a machine that only itself can't reach.
+    /// The root group's leader replaces the replicas of a node that only this leader can't reach.
     HealsOnOwnWord,
-    /// No machine gives the lead of a shard away.
+    /// No node transfers the leadership of a shard.
     LeadsStay,
-    /// Only the machine whose client has changed a user copies that into the shards.
+    /// Only the node whose client changed a user copies the change to the shards, not their
+    /// leaders.
     LeaderCopiesNothing,
     /// A change of a user is answered before the shards have it.
     AnsweredBeforeCopy,
-    /// The router passes on the answer of whichever shard has one.
+    /// The router returns responses from different shards out of request order.
     AnswersOvertake,
-    /// Two SETs of one session change places on the way to their shard.
+    /// Two SETs of one session are reordered before they reach their shard.
     SetsChangePlaces,
-    /// A command that the router repeats passes an earlier one of its session and slot.
+    /// A command that the router retries overtakes an earlier command of its session and slot.
     RepeatOvertakes,
-    /// A divided write of which a part is refused counts as not applied.
+    /// A multi-shard write is reported as not applied although only one part was rejected.
     PartIsNotApplied,
-    /// A group applies writes without a look at its slots, also behind SPLIT.
+    /// A group applies writes without checking that it owns their slots, even after SPLIT.
     NoCheckAtApply,
     /// A read overtakes a change of members, and so a split.
     ReadOvertakesSplit,

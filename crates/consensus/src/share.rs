@@ -1,13 +1,13 @@
 //! Divides a node's resource limits among the replicas that it hosts (`docs/design/memory.md`).
 
-/// With less than this, one ordinary entry would fill a queue.
+/// The smallest share of a limit. With less, one ordinary entry would fill a queue.
 const BYTES_MIN: usize = 1024 * 1024;
 
-/// One of the equal parts of a process's limits. With shards, each member has one, and gets
-/// another when members come or go.
+/// An equal fraction of the node's resource limits. In a sharded cluster, each replica (member) on
+/// the node has one share, which is recalculated when replicas are added or removed.
 ///
-/// It is for limits at which work waits or is repeated, and which let one item of any size pass.
-/// Where a client would be refused, the members count together instead.
+/// Shares apply to limits that delay or retry work, and that always admit one item of any size.
+/// Limits that reject client requests are counted across all members instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     members: u16,
@@ -20,10 +20,10 @@ impl Default for Share {
 }
 
 impl Share {
-    /// That of a node without shards.
+    /// The share of the only member on a node without shards.
     pub const WHOLE: Self = Self { members: 1 };
 
-    /// That of the root, and of each of its `shards` shards.
+    /// Returns the share of each member on a node that hosts the root group and `shards` shards.
     pub fn with_shards(shards: u16) -> Self {
         Self { members: shards.saturating_add(1) }
     }
@@ -33,7 +33,7 @@ impl Share {
         self.members
     }
 
-    /// A member's part of a limit.
+    /// Returns one member's share of the node-wide limit `bytes`.
     #[inline]
     pub fn of(self, bytes: usize) -> usize {
         if self == Self::WHOLE {

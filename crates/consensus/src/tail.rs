@@ -26,11 +26,11 @@ pub type SharedLog = Rc<RefCell<Log>>;
 /// A snapshot that exists as a durable file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMark {
-    /// The last entry that it includes.
+    /// The index of the last entry that the snapshot includes.
     pub index: Index,
-    /// That entry's term.
+    /// The term of the last entry that the snapshot includes.
     pub term: Term,
-    /// The members at that entry.
+    /// The group's membership as of `index`.
     pub configuration: Configuration,
 }
 
@@ -43,11 +43,11 @@ pub(crate) struct Fetch {
     pub(crate) context: GetEntriesContext,
 }
 
-/// The most bytes of entries in memory. They are applied ones for followers that are a little
-/// behind, and after a restart those that are not known to be committed yet.
+/// The size limit of the entry cache. The cache keeps applied entries for followers that lag
+/// slightly and, after a restart, entries that are not yet known to be committed.
 const TAIL_BYTES: usize = 32 * 1024 * 1024;
-/// The most bytes of applied entries that no follower is known to need. A new leader sends them to
-/// the others. More would take memory, and push the data out of the processor's cache.
+/// The cache limit for applied entries that no follower is known to need, which a new leader may
+/// have to send. A higher limit would use memory and evict data from the CPU cache.
 const SPARE_BYTES: usize = 1024 * 1024;
 /// How many bytes of old entries are read at once.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
@@ -55,15 +55,15 @@ const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 pub(crate) struct Tail {
     group: GroupId,
     log: SharedLog,
-    /// Consecutive entries up to the end of the log.
+    /// The cache: the newest entries of the log, without gaps.
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Older consecutive entries, which are applied next.
+    /// Consecutive entries that precede the cache, read from disk because they are applied next.
     replay: Vec<Entry>,
-    /// For each change that is not applied yet, by its index: the nodes that it would make voters.
+    /// The nodes that each unapplied membership change would promote to voters, by log index.
     promotions: BTreeMap<u64, Vec<NodeId>>,
     bytes_max: usize,
-    /// The last entry that was removed from the log, with its term.
+    /// The index and term of the last entry that compaction removed.
     purged: (u64, u64),
     hard_state: HardState,
     configuration: Configuration,
@@ -71,10 +71,10 @@ pub(crate) struct Tail {
     /// True when raft has asked for a snapshot that does not exist.
     pub(crate) snapshot_wanted: Cell<bool>,
     fetches: RefCell<Vec<Fetch>>,
-    /// First indexes of the fetches under way, because raft asks again with every heartbeat
-    /// response.
+    /// The first index of each fetch in progress. Prevents duplicate fetches, because raft-rs
+    /// repeats its request on every heartbeat response.
     fetching: RefCell<BTreeSet<u64>>,
-    /// Entries fetched for a follower. They are here only while raft tries again.
+    /// Entries fetched from disk for a follower, kept only while raft-rs retries the append.
     fetched: RefCell<Vec<Entry>>,
 }
 
@@ -110,8 +110,8 @@ impl Tail {
         }
     }
 
-    /// Reads the entries behind `known`, and keeps the newest of them. Everything up to `known` is
-    /// applied or known to be committed. The changes of voters in all of these entries are noted.
+    /// Reads the entries after `known`, caches the newest ones, and records the promotions in all
+    /// of them. Every entry up to `known` is applied or known to be committed.
     ///
     /// If there are two changes of members, the later one proves that the earlier one is committed:
     /// a leader appends a change only after it has applied the one before. A torn write may have
@@ -136,7 +136,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Loads entries from `low` on, which raft will ask for next.
+    /// Preloads entries from `low` on, which raft-rs will request next in order to apply them.
     pub(crate) fn prepare(&mut self, low: u64, high: u64) -> Result<(), GroupError> {
         let low = low.max(self.purged.0 + 1);
         let there = |entries: &[Entry]| {
@@ -169,7 +169,7 @@ impl Tail {
         self.entries.front().map_or(u64::MAX, |entry| entry.index)
     }
 
-    /// Adds entries. Existing ones from the index of the first on are replaced.
+    /// Appends `entries`, replacing any existing entries at or after the first new index.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|entry| entry.index >= first.index) {
@@ -189,7 +189,7 @@ impl Tail {
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Removes applied entries from memory when there are too many.
+    /// Evicts applied entries while the cache exceeds its size limit.
     pub(crate) fn shrink(&mut self, applied: u64) {
         if !self.promotions.is_empty() {
             self.promotions = self.promotions.split_off(&(applied + 1));
@@ -197,12 +197,12 @@ impl Tail {
         self.forget_up_to(applied, self.bytes_max);
     }
 
-    /// True when far too many entries are in memory, and none of them is applied.
+    /// True if the cache exceeds twice its limit and has no applied entry to evict.
     pub(crate) fn is_overfull(&self, applied: u64) -> bool {
         self.bytes > 2 * self.bytes_max && self.front() > applied
     }
 
-    /// Removes most entries up to `index` from memory: they are applied, and need not be sent.
+    /// Evicts entries up to `index`, which are applied and replicated, down to `SPARE_BYTES`.
     pub(crate) fn forget_replicated(&mut self, index: u64) {
         self.forget_up_to(index, SPARE_BYTES);
     }
@@ -218,7 +218,7 @@ impl Tail {
         self.promotions.range(applied + 1..).flat_map(|(_, nodes)| nodes.iter().copied()).collect()
     }
 
-    /// The log was cut up to and including `index`.
+    /// Records that the log was compacted up to and including `index`.
     pub(crate) fn purge(&mut self, index: u64, term: u64) {
         self.purged = (index, term);
         while self.front() <= index {
@@ -226,7 +226,7 @@ impl Tail {
         }
     }
 
-    /// The log continues after a snapshot.
+    /// Discards all cached entries, because the log restarts after the snapshot `mark`.
     pub(crate) fn reset(&mut self, mark: &SnapshotMark) {
         self.entries.clear();
         self.replay = Vec::new();
@@ -254,13 +254,13 @@ impl Tail {
         &self.configuration
     }
 
-    /// The fetches whose first index `is_due`.
+    /// Removes and returns the pending fetches whose first index satisfies `is_due`.
     pub(crate) fn take_fetches(&self, is_due: impl Fn(u64) -> bool) -> Vec<Fetch> {
         self.fetches.borrow_mut().extract_if(.., |fetch| is_due(fetch.low)).collect()
     }
 
-    /// The fetch from `low` has ended. Keeps its entries for the next attempt of raft, which
-    /// follows at once. Entries that were replaced in the log during the read are left out.
+    /// Completes the fetch that starts at `low`, and keeps its entries for the immediate retry by
+    /// raft-rs. Drops entries that were replaced during the read. Returns true if any remain.
     pub(crate) fn offer_fetched(&self, low: u64, mut entries: Vec<Entry>) -> bool {
         self.fetching.borrow_mut().remove(&low);
         let stale = |entry: &Entry| raft::Storage::term(self, entry.index).ok() != Some(entry.term);
@@ -272,7 +272,7 @@ impl Tail {
         any
     }
 
-    /// The attempt is over. Entries that it did not use must not be mistaken for the log later.
+    /// Discards fetched entries that the retry did not use, because they could become stale.
     pub(crate) fn withdraw_fetched(&self) {
         self.fetched.borrow_mut().clear();
     }
@@ -313,7 +313,7 @@ fn promoted_by(entry: &Entry) -> Vec<NodeId> {
     promoted.collect()
 }
 
-/// Entries below `high`: at least one, and at most `bytes_max`.
+/// Returns the leading entries below index `high` that fit in `bytes_max`, but at least one entry.
 fn first_of(
     entries: impl Iterator<Item = impl std::ops::Deref<Target = Entry>>,
     high: u64,

@@ -12,11 +12,11 @@ use crate::message;
 use crate::peers;
 use crate::snapshot::{Piece, decode_done, encode_done};
 
-/// If `decode` accepts `bytes`, `encode` must return bytes with the same meaning. Returns 1 if it
-/// accepts them.
+/// Checks that a value decoded from `bytes` survives an encode and decode round trip. Returns 1 if
+/// `decode` accepts `bytes`, and 0 otherwise.
 ///
 /// # Panics
-/// The meaning has changed.
+/// The round trip changed the value.
 fn come_back<T: std::fmt::Debug, E>(
     bytes: &Bytes,
     decode: impl Fn(Bytes) -> Result<T, E>,

@@ -13,7 +13,7 @@ use crate::planted::{self, Planted};
 use crate::tail::SnapshotMark;
 use crate::{Index, NodeId, Term, message};
 
-/// This node must stop: its log can't be written or read.
+/// A fatal error: the log can't be written or read, so the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log can't be used: {0}")]
 pub struct LogFailed(pub String);
@@ -23,11 +23,11 @@ pub struct LogFailed(pub String);
 struct HasEntries(bool);
 
 impl Group {
-    /// Does everything that is due now. Call it after ticks, steps, proposals and log completions,
-    /// until it returns that nothing is left.
+    /// Processes one batch of pending Raft work, and adds the owner's tasks to `out`. After ticks,
+    /// messages, proposals and log completions, call it repeatedly until it returns false.
     ///
     /// # Errors
-    /// The log refuses something that raft already relies on: the node must stop.
+    /// The log rejects a read or write that raft-rs already relies on: the node must stop.
     pub fn advance(&mut self, out: &mut Output) -> Result<bool, LogFailed> {
         if self.early_order.is_some() {
             self.follow_order();
@@ -60,8 +60,7 @@ impl Group {
         Ok(true)
     }
 
-    /// After a restart, reads the entries that raft will hand out next for applying, if they are
-    /// not in memory.
+    /// Loads the next committed entries to apply if they are not in memory, as after a restart.
     fn prepare_committed(&mut self) -> Result<(), LogFailed> {
         let log = &self.raw.raft.raft_log;
         let (low, high) = (log.applied + 1, log.committed.min(log.persisted) + 1);
@@ -69,8 +68,8 @@ impl Group {
         prepared.map_err(|error| LogFailed(format!("committed entries can't be read: {error}")))
     }
 
-    /// Gives new entries and states from raft to the log. Returns the ticket if something must be
-    /// durable before it counts.
+    /// Submits the snapshot position, entries and hard state in `ready` to the log. Returns the
+    /// write's ticket if Raft must wait for the write to be durable.
     fn write(
         &mut self,
         ready: &mut Ready,
@@ -117,8 +116,9 @@ impl Group {
         Ok((sync.then_some(ticket), HasEntries(!entries.is_empty())))
     }
 
-    /// A follower that was behind may receive more at once than fits into one batch of the log. The
-    /// hard state goes with the last part, so that a commit index is never ahead of its entries.
+    /// Submits `batch`, and splits it if it is too large for the log, as when a follower catches
+    /// up. The hard state goes in the last piece, so that the commit index is never ahead of the
+    /// entries.
     fn submit_in_pieces(&mut self, mut batch: LogBatch) -> Result<Ticket, LogFailed> {
         let most = self.log.borrow().batch_bytes_max() / 2;
         let size = |entry: &LogEntry| (entry.data.len() + ENTRY_OVERHEAD) as u64;
@@ -143,7 +143,7 @@ impl Group {
         submit(&mut self.log.borrow_mut(), batch).map_err(|error| LogFailed(error.to_string()))
     }
 
-    /// Keeps a follower's messages back until what they promise is durable.
+    /// Delays a follower's messages until the state that they acknowledge is durable.
     fn hold_back(
         &mut self,
         ready: &mut Ready,
@@ -172,8 +172,8 @@ impl Group {
         self.waiting.push_back(HeldMessages { ticket, number, term, entries: entries.0, messages });
     }
 
-    /// Takes a completion of the log, and sends the messages that waited for it. The owner of the
-    /// log must pass each one to all of its groups.
+    /// Handles a completed log write, and sends the messages that waited for it. The log's owner
+    /// must pass every completion to every group that shares the log.
     ///
     /// # Errors
     /// A write or an fsync failed: the node must stop.
@@ -192,12 +192,11 @@ impl Group {
         Ok(())
     }
 
-    /// Tells raft that what it handed out as `number` is durable.
+    /// Notifies raft-rs that the writes of the `Ready` with this `number` are durable.
     fn persisted(&mut self, number: u64) {
         self.raw.on_persist_ready(number);
-        // The owner switched to the snapshot in the turn in which it came. Until raft-rs learns
-        // this, it looks for the entries below the snapshot when it campaigns, and panics because
-        // they are gone.
+        // The owner installed the snapshot in the event loop iteration in which it was accepted.
+        // Mark it as applied, or a campaign would look for the entries that it replaced and panic.
         let log = &self.raw.raft.raft_log;
         if let Some(index) = self.installed.take_if(|index| index.0 <= log.persisted)
             && log.applied < index.0
@@ -251,7 +250,7 @@ impl Group {
                 body,
             });
         }
-        // The owner applies these in the same turn, before it asks the group for anything else.
+        // The owner applies these entries before it makes any other request to the group.
         self.raw.advance_apply_to(last);
         let raft = &self.raw.raft;
         let members = raft.prs().iter().filter(|_| raft.state == StateRole::Leader);
@@ -288,8 +287,8 @@ impl Group {
         Ok(Body::Change { change, configuration })
     }
 
-    /// raft-rs lets a removed leader go on leading. At the next answer, or when its disk has caught
-    /// up, it looks for itself among the members and would panic.
+    /// Steps down if this leader was removed from the group. raft-rs would keep it as leader, and
+    /// panic when it looks up the leader's own progress after the next response or fsync.
     fn step_down_when_gone(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && raft.prs().get(self.node.0).is_none() {
@@ -298,8 +297,8 @@ impl Group {
         }
     }
 
-    /// Goes through the steps one by one, but all at one entry: from the old members directly to
-    /// the new ones.
+    /// Applies all `steps` at a single log entry, so that the membership changes directly from the
+    /// old to the new configuration, without joint consensus.
     pub(super) fn jump(&mut self, steps: &[MemberChange]) -> Configuration {
         let mut configuration = self.raw.store().configuration().clone();
         for step in steps {
@@ -377,9 +376,9 @@ impl Group {
         Ok(())
     }
 
-    /// All other members that may have a vote by what our log says. `None` until everything is
-    /// applied that was known to be committed: before that, the configuration is older than the
-    /// votes that count. So it is before a fork.
+    /// Returns all other members that are voters, or that an unapplied entry would promote. Returns
+    /// `None` while the configuration may be outdated: until the entries that were committed at
+    /// start-up are applied, and while this member waits to fork off in a shard split.
     fn possible_voters(&self) -> Option<Vec<NodeId>> {
         let applied = self.raw.raft.raft_log.applied;
         if applied < self.commit_at_start.0 || self.fork.is_some() {

@@ -7,9 +7,9 @@
 //!
 //! Each condition prevents one problem. Local clients would wait for other clients' writes. If the
 //! other voters are no majority, one slow sync would depose the leader. Read rounds would wait for
-//! this disk. A large write or a slow disk would keep the follower unresponsive for too long. Where
-//! no follower receives bundles, as between regions, all followers may write directly, so the
-//! leader steps down if their disks hang together.
+//! this disk. A large write or a slow disk would keep the follower unresponsive for too long. If no
+//! follower receives delayed batches of appends, as between regions, all followers may write
+//! directly, so the leader steps down if their disks hang together.
 
 use raft::StateRole;
 
@@ -17,20 +17,21 @@ use super::Group;
 use crate::log::LogBatch;
 use crate::planted::{self, Planted};
 
-/// After a reason to keep the loop free, so many writes go to the lane.
+/// How many log writes run on the worker thread after each call of `keep_loop_free`.
 const WRITES_ON_LANE: u8 = 8;
 
 impl Group {
-    /// Somebody else needs this node's loop: the next writes of the log must not block it.
+    /// Moves the next few log writes to the worker thread, because other work needs the event loop.
     pub fn keep_loop_free(&mut self) {
         self.writes_on_lane = WRITES_ON_LANE;
     }
 
-    /// True if `batch`, which is about to be submitted, may block the loop.
+    /// True if `batch` may be written directly on the event loop. Call it once per submitted batch.
     pub(super) fn may_block_for(&mut self, batch: &LogBatch) -> bool {
         let (Some(first), raft) = (batch.entries.first(), &self.raw.raft) else { return false };
-        // A spare follower gets entries that are committed. If all disks stall together, it still
-        // answers heartbeats, so the leader stays and serves reads.
+        // If the entries are already committed, the quorum does not need this follower. It must
+        // keep responding to heartbeats if all disks stall, so that the leader stays and serves
+        // reads.
         let is_spare =
             first.index.0 <= raft.raft_log.committed && !planted::is(Planted::SpareWritesOnLoop);
         if is_spare || raft.state != StateRole::Follower {

@@ -13,12 +13,12 @@ use crate::planted::{self, Planted};
 use crate::{Index, Term};
 
 impl Group {
-    /// The leader of `term` has committed its log up to `index`.
+    /// Records that the leader of `term` has committed its log up to `index`.
     pub fn learn_commit(&mut self, index: Index, term: Term) {
         self.learned_commit = self.learned_commit.max((term, index));
     }
 
-    /// Commits what was [learned](Group::learn_commit), as far as the log has it.
+    /// Raises the commit index to the [announced](Group::learn_commit) one, as far as the log goes.
     pub(super) fn follow_commit(&mut self) {
         let ((term, index), raft) = (self.learned_commit, &mut self.raw.raft);
         if index.0 <= raft.raft_log.committed || raft.state != StateRole::Follower || term.0 == 0 {
@@ -31,7 +31,7 @@ impl Group {
         raft.raft_log.maybe_commit(reached, term.0);
     }
 
-    /// Sends heartbeats now, which have the commit index.
+    /// Sends heartbeats immediately, so that all followers learn the commit index.
     pub fn announce_commit(&mut self) {
         self.ask_all_again();
         self.raw.ping();

@@ -11,14 +11,14 @@ use crate::observer::Moment;
 use crate::tail::SnapshotMark;
 use crate::{Index, NodeId, Term, message};
 
-/// Old entries that a follower needs, to be read on another thread.
+/// A request to read older entries from disk on another thread, for a follower that is behind.
 #[derive(Debug)]
 pub struct Fetch {
-    /// The first entry.
+    /// The index of the first entry to read.
     pub low: Index,
-    /// The entry behind the last.
+    /// The index after the last entry to read.
     pub high: Index,
-    /// How much to read at most.
+    /// The maximum number of bytes to read.
     pub bytes_max: u64,
     context: GetEntriesContext,
 }
@@ -34,25 +34,26 @@ impl Group {
         self.raw.store().snapshot.as_ref()
     }
 
-    /// A snapshot file is now durable, so followers may get it.
+    /// Records that a new snapshot file is durable and can be sent to followers.
     pub fn snapshot_made(&mut self, mark: SnapshotMark) {
         let store = self.raw.mut_store();
         store.snapshot = Some(mark);
-        // Followers have asked all the while it was written. That would make a second one at once,
-        // which removes this file. If this one does not suit them, they ask again.
+        // Discard the requests that arrived while the file was written. They would trigger a second
+        // snapshot, which would delete this file. If it is unsuitable, raft-rs requests another
+        // one.
         store.snapshot_wanted.set(false);
     }
 
-    /// Cuts the log up to and including `index`.
+    /// Compacts the log by removing the entries up to and including `index`.
     ///
-    /// Must: be called only up to an index that the engine has made durable (memory engine: the
-    /// index of a snapshot).
+    /// `index` must not exceed the index that the engine has made durable. For the memory engine,
+    /// that is the index of a snapshot.
     ///
     /// # Errors
     /// The log can't be written: the node must stop.
     pub fn compact(&mut self, index: Index) -> Result<(), LogFailed> {
-        // A received snapshot is ahead of the state if raft did not take it because the log has its
-        // entries. These must stay until they are handed out, or raft-rs would skip them.
+        // If raft-rs ignored a received snapshot because the log has its entries, that snapshot is
+        // ahead of the applied state. Keep the unapplied entries, or raft-rs would skip them.
         let index = index.min(Index(self.raw.raft.raft_log.applied));
         let Some(term) = self.term_at(index) else { return Ok(()) };
         if index < self.first() {
@@ -62,8 +63,8 @@ impl Group {
         let batch = LogBatch { group: self.group, purge, ..LogBatch::default() };
         let mut log = self.log.borrow_mut();
         log.submit(batch).map_err(|error| LogFailed(error.to_string()))?;
-        // Segments are removed once it is durable that nothing in them is needed. On a full disk no
-        // later write would make it so.
+        // The log deletes segments only after the purge is durable. Flush now, because on a full
+        // disk no later write would do so.
         log.flush();
         drop(log);
         self.raw.mut_store().purge(index.0, term.0);
@@ -71,8 +72,8 @@ impl Group {
         Ok(())
     }
 
-    /// Where to cut the log if it is needed only behind `index`. Up to `entries` entries before
-    /// that are kept for members that are a little behind, but no more than `bytes` bytes of them.
+    /// Returns the index up to which to compact if only the entries after `index` are required.
+    /// Retains up to `entries` earlier entries, of at most `bytes` bytes, for members that lag.
     pub fn cut_before(&self, index: Index, entries: u64, bytes: u64) -> Index {
         let log = self.log.borrow();
         let behind = log.bytes_since(self.group, index);
@@ -85,14 +86,14 @@ impl Group {
         Index(high.min(index.0))
     }
 
-    /// Bytes of log behind `index`.
+    /// Returns the size in bytes of the log entries after `index`.
     pub fn log_bytes_since(&self, index: Index) -> u64 {
         self.log.borrow().bytes_since(self.group, index)
     }
 
-    /// Offers a snapshot to raft that the leader of `term` has sent, and that is complete and
-    /// durable. Raft accepts it, and [`super::Output::install`] follows, unless the log has caught
-    /// up meanwhile or another leader was elected. True if it was accepted.
+    /// Offers raft-rs a complete, durable snapshot from the leader of `term`. Returns true if it is
+    /// accepted, in which case [`super::Output::install`] follows. raft-rs ignores the snapshot if
+    /// the log has caught up or another leader was elected in the meantime.
     pub fn offer_snapshot(&mut self, from: NodeId, term: Term, mark: &SnapshotMark) -> bool {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
@@ -113,9 +114,10 @@ impl Group {
         taken.as_ref().is_some_and(|taken| taken.get_metadata().index == mark.index.0)
     }
 
-    /// Old entries that followers wait for, except those for followers whose link `is_busy`.
-    /// raft-rs sends another append for each answered heartbeat, however full its window is. On a
-    /// slow link these would pile up until some are dropped, and then all would be sent again.
+    /// Takes the pending disk reads for lagging followers, but defers reads for followers whose
+    /// link `is_busy`. raft-rs sends an append for each heartbeat response even if its window is
+    /// full. On a slow link, appends would pile up until some are dropped, and then all would be
+    /// resent.
     pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<Fetch> {
         let fetches = self.raw.store().take_fetches(|low| {
             let mut waiting =
@@ -131,7 +133,7 @@ impl Group {
         ours.collect()
     }
 
-    /// The entries of a fetch were read. An empty list means that they could not be.
+    /// Passes the result of `fetch` to raft-rs. Empty `entries` mean that the read failed.
     pub fn fetched(&mut self, fetch: Fetch, entries: &[LogEntry]) {
         let decoded: Result<Vec<_>, _> = entries.iter().map(message::from_log).collect();
         if self.raw.store().offer_fetched(fetch.low.0, decoded.unwrap_or_default()) {
@@ -143,7 +145,7 @@ impl Group {
         self.raw.store().withdraw_fetched();
     }
 
-    /// Entries for operators to look at.
+    /// Reads the entry at `index` for inspection by an operator.
     ///
     /// # Errors
     /// The log has failed, or the entry can't be read.
@@ -156,7 +158,7 @@ impl Group {
         Ok(read.ok().and_then(|entries| entries.first().map(message::to_log)))
     }
 
-    /// Reads a change entry.
+    /// Decodes the membership change in `entry`.
     pub fn change_of(entry: &LogEntry) -> Option<Change> {
         Change::decode(entry.data.clone()).ok()
     }

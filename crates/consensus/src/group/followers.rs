@@ -5,24 +5,25 @@ use std::collections::BTreeMap;
 use super::{Group, GroupRole, Progress};
 use crate::{Index, NodeId};
 
-/// A member has caught up if it lacks less than this, however long its disk takes for that. With
-/// more, a slow link would hold up writes once its vote counts.
+/// A member counts as caught up if its lag is within both of these limits, however slow its disk
+/// is. With a larger lag, a slow link would delay writes once the member becomes a voter.
 const NEAR_ENTRIES: u64 = 256;
 const NEAR_BYTES: u64 = 256 * 1024;
 
-/// Empty on a member that does not lead.
+/// The leader's liveness and lag tracking for its followers. Empty on other members.
 #[derive(Debug, Default)]
 pub(super) struct Followers {
-    /// For each one, the ticks since it has answered a heartbeat.
+    /// For each follower, the ticks since its last heartbeat response.
     silent_ticks: BTreeMap<NodeId, u32>,
-    /// The end of the log at the last two halves of an election timeout, the older first.
+    /// The last two samples of the leader's last index (older first), one per half election
+    /// timeout.
     ends: [Option<Index>; 2],
     ticks: u32,
 }
 
 impl Followers {
-    /// Only an answer shows that messages pass both ways. A member that hears nothing still asks
-    /// for votes.
+    /// Records a heartbeat response from `node`. Only a response proves connectivity in both
+    /// directions: a member that receives nothing still sends vote requests.
     pub(super) fn heartbeat_answered(&mut self, node: NodeId) {
         if let Some(ticks) = self.silent_ticks.get_mut(&node) {
             *ticks = 0;
@@ -31,7 +32,7 @@ impl Followers {
 }
 
 impl Group {
-    /// On each tick.
+    /// Advances the followers' silence counters by one tick, and samples the last log index.
     pub(super) fn tick_followers(&mut self) {
         if self.role() != GroupRole::Leader {
             self.followers = Followers::default();
@@ -61,8 +62,9 @@ impl Group {
         index.next() >= self.first()
     }
 
-    /// True when the member lacks little, or only what came within the last election timeout (Raft
-    /// thesis, section 4.2.1). Under many writes, a distant member always lacks many entries.
+    /// True if `member` lags only slightly, or is missing only entries from the last election
+    /// timeout (Raft thesis, section 4.2.1). Under heavy load, a distant member always lags by many
+    /// entries.
     pub fn has_caught_up(&self, member: &Progress) -> bool {
         let Progress { matched, active, snapshot, .. } = *member;
         let is_near = self.last().0.0.saturating_sub(matched.0) < NEAR_ENTRIES

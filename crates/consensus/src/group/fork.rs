@@ -25,11 +25,12 @@ use crate::log::LogEntry;
 use crate::planted::{self, Planted};
 use crate::{Index, Term, message};
 
-/// A child's terms begin at the next multiple. Half as many elections would take years.
+/// A child group's terms start at the next multiple of this value. A group would need years to hold
+/// even half as many elections.
 const TERMS_APART: u64 = 1_000_000_000;
 
 impl Term {
-    /// The term of FORK, if this is that of SPLIT.
+    /// Returns the term of the FORK entry that follows a SPLIT entry of this term.
     #[must_use]
     pub fn of_fork(self) -> Self {
         Self((self.0 / TERMS_APART + 1).saturating_mul(TERMS_APART))
@@ -42,14 +43,14 @@ pub(super) fn is_fork_between(earlier: u64, later: u64) -> bool {
     later.saturating_sub(earlier) > TERMS_APART / 2
 }
 
-/// What a learner keeps until FORK is applied.
+/// The state of a learner in a shard split, until it has applied the FORK entry.
 #[derive(Debug)]
 pub(super) struct AwaitedFork {
-    /// How the context of SPLIT begins.
+    /// The context prefix that identifies the SPLIT entry.
     split: Bytes,
-    /// The places of the SPLITs that it has seen. Each leader proposes at most one.
+    /// The index and term of each SPLIT entry seen so far. Each leader proposes at most one.
     seen: BTreeSet<(Index, Term)>,
-    /// A request for its vote in the child's first election, which has come before its own fork.
+    /// A vote request for the child's first election that arrived before this learner forked.
     early_vote: Option<Message>,
 }
 
@@ -65,8 +66,8 @@ impl AwaitedFork {
 }
 
 impl Group {
-    /// From now on, the parent's entries end with the change whose context begins with `split`.
-    /// Must be called right after the start.
+    /// Makes this learner accept the parent's entries only up to SPLIT, the membership change whose
+    /// context starts with `split`. Must be called right after the group starts.
     ///
     /// # Errors
     /// The log can't be read.
@@ -78,8 +79,8 @@ impl Group {
                 fork.note(&message::from_log(&entry)?);
             }
         }
-        // Only this member's own fork gives it that term. A torn write has kept the term, and lost
-        // FORK with the commit index, which the parent can't tell it any more.
+        // Only this member's own fork sets that term, so SPLIT is committed. A torn write kept the
+        // term but lost FORK and the commit index, which the parent can no longer send.
         if !fork.seen.is_empty() && self.term() == term.of_fork() {
             self.raw.raft.raft_log.commit_to(last.0);
         }
@@ -87,13 +88,15 @@ impl Group {
         Ok(())
     }
 
-    /// What a learner that awaits its fork may take of `message` now.
+    /// Filters `message` for a learner that has not forked yet: removes the parent's entries after
+    /// SPLIT, and returns `None` for a vote request in the child's first election.
     #[cold]
     pub(super) fn before_fork(&mut self, mut message: Message) -> Option<Message> {
         let Some(fork) = &mut self.fork else { return Some(message) };
         let (raft, kind) = (&self.raw.raft, message.get_msg_type());
-        // With the child's term it would hear the parent no more. That is safe only once the child
-        // has had a leader, because a majority has forked then, and can send it what it lacks.
+        // After adopting the child's term, this learner would ignore the parent. That is safe only
+        // once the child has had a leader: a majority has then forked, and can send the missing
+        // entries.
         if matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
             && is_fork_between(raft.term, message.term)
             && message.log_term.is_multiple_of(TERMS_APART)
@@ -104,7 +107,7 @@ impl Group {
             return None;
         }
         message.entries.iter().for_each(|entry| fork.note(entry));
-        // Other SPLITs were not committed, and the sender's log does not have them.
+        // Find the SPLIT that is in the sender's log. Any other SPLIT was not committed.
         let is_senders = |(index, term): &&(Index, Term)| match index.0 <= message.index {
             true => raft.raft_log.match_term(index.0, term.0),
             false => message.entries.iter().any(|it| (it.index, it.term) == (index.0, term.0)),
@@ -118,8 +121,8 @@ impl Group {
         Some(message)
     }
 
-    /// SPLIT, which is the entry before `index`, is committed. Appends FORK, unless the log has it.
-    /// It is the same on all members of the child, and so it is committed at once.
+    /// Appends FORK at `index`, unless the log already has it. SPLIT, the preceding entry, must be
+    /// committed. FORK is identical on all members of the child, so it is committed immediately.
     ///
     /// # Errors
     /// `change` is malformed, or the log does not have SPLIT.
@@ -147,14 +150,15 @@ impl Group {
         self.jump(&Vec::from_iter(promotions.chain(parents.map(MemberChange::Remove))))
     }
 
-    /// The owner has applied FORK, or a later state of the child. The first voter campaigns.
+    /// Completes the fork after the owner has applied FORK or a later snapshot of the child. The
+    /// voter with the lowest ID then campaigns.
     pub fn forked(&mut self, now: Mono) {
         let Some(fork) = self.fork.take() else { return };
         let (term, is_first) =
             (self.term().0, self.configuration().voters.first() == Some(&self.node));
         let campaigns = is_first && term.is_multiple_of(TERMS_APART) && !self.is_loading();
-        // As in a handover, the voters need not wait for an election timeout. That breaks no lease,
-        // because no term of the child is lower than the one that it asks for.
+        // As in a leadership transfer, the voters need not wait for an election timeout. No lease
+        // is violated, because this is the child's first election.
         let mut order = Message::default();
         order.set_msg_type(MessageType::MsgTimeoutNow);
         let next = fork.early_vote.or(campaigns.then_some(order));

@@ -21,21 +21,21 @@ use crate::{Index, NodeId, Term};
 /// raft-rs marks the vote requests of a leadership transfer with this.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// The entry that the log may have lost: everything from it on is doubtful.
+/// The highest entry that recovery may have truncated after this member acknowledged it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubted {
-    /// Its index.
+    /// The entry's index.
     pub index: Index,
-    /// Its term, or the highest that it may have had.
+    /// The entry's term, or an upper bound for it.
     pub term: Term,
 }
 
-/// Why a member asks for no votes.
+/// The reason why a member does not request votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeldBack {
-    /// Its log was cut in doubt.
+    /// Recovery truncated log entries that the member may have acknowledged.
     InDoubt,
-    /// Its owner has not allowed it: see [`super::Group::set_may_lead`].
+    /// The group's owner has not allowed campaigns: see [`super::Group::set_may_lead`].
     MayNotLead,
 }
 
@@ -44,15 +44,15 @@ pub(super) struct Guard {
     doubt: Option<Doubted>,
     /// The last entry of each other voter, as reported since our start.
     reports: BTreeMap<NodeId, (Term, Index)>,
-    /// The highest of them, once all other voters have reported. A log that reaches it has
-    /// everything that was ever committed: if the doubtful entry was committed, one of these voters
-    /// has it.
+    /// The most up-to-date of the `reports`, once all other voters have reported. A log that
+    /// reaches this position has every committed entry: if a truncated entry was committed, one of
+    /// those voters has it.
     best: Option<(Term, Index)>,
     silent_until: Mono,
-    /// False until this node's wall clock is known to be near that of the majority. A leader with a
-    /// clock far ahead would expire keys too early, and for good.
+    /// False until this node's wall clock is known to be close to the majority's clocks. A leader
+    /// whose clock is far ahead would expire keys early and irreversibly.
     pub(super) may_lead: bool,
-    /// The first campaign after the start has to wait, if there are learners.
+    /// If true and the group has learners, the first campaign after start-up is postponed.
     pub(super) awaits_learners: bool,
 }
 
@@ -118,12 +118,12 @@ impl Guard {
         }
     }
 
-    /// Ends the doubt in two cases: a leader has brought our log, which ends at `own`, up to the
-    /// doubtful entry; or every other voter has reported and none is ahead of us, so nothing that
-    /// was committed is missing here. (It is not enough that no report reaches the doubtful entry:
-    /// that is the highest entry that may have been lost, and most likely too high.) `others` are
-    /// all nodes that may be voters by now, `None` while they are not known. True when the doubt
-    /// ended now.
+    /// Ends the doubt about truncated entries if the local log, which ends at `own`, has every
+    /// committed entry. Either a leader has replicated up to the possibly lost entry, or all other
+    /// voters have reported their logs and none is ahead of ours. (It is not enough that no report
+    /// reaches the possibly lost entry, because that entry is only an upper bound and probably too
+    /// high.) `others` lists all possible voters, or is `None` while they are unknown. Returns true
+    /// if this call ended the doubt.
     pub(super) fn settle(&mut self, own: (Term, Index), others: Option<&[NodeId]>) -> bool {
         let Some(doubt) = self.doubt else { return false };
         let reports = others.and_then(|others| {

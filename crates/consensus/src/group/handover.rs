@@ -11,16 +11,17 @@ use raft::eraftpb::Message;
 
 use super::Group;
 
-/// An order that has had no effect yet.
+/// A saved leadership transfer request (`MsgTimeoutNow`) that has not started a campaign yet.
 #[derive(Debug)]
 pub(super) struct EarlyOrder {
     message: Message,
-    /// The leader takes writes again soon, and a campaign would then only disturb it.
+    /// Ticks until the request expires. A later campaign would disrupt a leader that resumed
+    /// writes.
     ticks_left: u32,
 }
 
 impl Group {
-    /// Keeps an order that raft-rs is about to get, if it may ignore that.
+    /// Saves a leadership transfer request if raft-rs may ignore it because of unapplied entries.
     pub(super) fn keep_order(&mut self, message: &Message) {
         let order =
             EarlyOrder { message: message.clone(), ticks_left: self.pace.election_ticks / 2 };
@@ -39,7 +40,7 @@ impl Group {
         });
     }
 
-    /// Follows the order once all is applied, unless a campaign has begun.
+    /// Replays the saved request once all committed entries are applied, unless a campaign began.
     #[cold]
     pub(super) fn follow_order(&mut self) {
         if self.has_unapplied() {

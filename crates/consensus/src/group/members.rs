@@ -12,21 +12,21 @@ use crate::{Index, NodeId, Term};
 /// What the leader knows about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The member.
+    /// The member's ID.
     pub node: NodeId,
-    /// The last entry that it has acknowledged as durable.
+    /// The last entry that the member has acknowledged as durable.
     pub matched: Index,
-    /// It needs the entries after this one: as far as is known, and once it has the snapshot that
-    /// is on its way.
+    /// The index after which the member needs log entries, as far as the leader knows. During a
+    /// snapshot transfer, this is the snapshot's index.
     pub needs_after: Index,
-    /// It answered within this election timeout or the one before.
+    /// True if the member responded during the current or the previous election timeout.
     pub active: bool,
-    /// It is receiving a snapshot.
+    /// True if the member is receiving a snapshot.
     pub snapshot: bool,
 }
 
 impl Group {
-    /// The present members.
+    /// The group's current membership.
     pub fn configuration(&self) -> Configuration {
         self.raw.store().configuration().clone()
     }
@@ -41,14 +41,15 @@ impl Group {
     /// entry at that index is [`super::Body::Empty`], the change was refused.
     ///
     /// # Errors
-    /// [`ProposeError`]; `Busy` also while another change is under way.
+    /// [`ProposeError`]; `Busy` also while another change is in progress.
     pub fn change(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
         self.check_leading()?;
         if self.raw.raft.has_pending_conf() {
             return Err(ProposeError::Busy);
         }
         let place = (Index(self.raw.raft.raft_log.last_index() + 1), self.term());
-        // raft-rs keeps the context beside its own bytes. The log and the messages carry ours.
+        // Pass our encoding of the change as the context, which raft-rs keeps next to its protobuf
+        // encoding. Only our encoding is written to the log and sent to other members.
         self.raw
             .propose_conf_change(change.encode().to_vec(), change.to_raft())
             .map_err(|_| ProposeError::Busy)?;
@@ -56,8 +57,8 @@ impl Group {
         Ok(place)
     }
 
-    /// True while the log has a change of members that is not applied, or a second step of a change
-    /// will follow by itself.
+    /// True while the log contains an unapplied membership change, or the second step of a change
+    /// will follow automatically.
     pub fn is_changing(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
@@ -84,8 +85,8 @@ impl Group {
         all
     }
 
-    /// True for a leader that was elected less than an election timeout ago: members that have not
-    /// answered yet are not silent.
+    /// True for a leader that was elected less than an election timeout ago. Members that have not
+    /// responded to it yet must not be considered unreachable.
     pub fn leads_newly(&self) -> bool {
         self.role() == GroupRole::Leader && self.led_ticks < self.pace.election_ticks
     }
@@ -99,9 +100,9 @@ impl Group {
         progress.filter(|(_, it)| it.recent_active).map(|(id, _)| NodeId(*id)).collect()
     }
 
-    /// Restores the list of members that answer. raft-rs clears it once in every election timeout.
-    /// Until the next heartbeat no member would seem to be there, and a change of members would be
-    /// refused because there is no majority.
+    /// Saves the active members from `before` a tick if the tick cleared their flags, which raft-rs
+    /// does once per election timeout. Otherwise all members would appear unreachable until the
+    /// next heartbeat, and a membership change would be refused for lack of a majority.
     pub(super) fn keep_answered(&mut self, before: Vec<NodeId>) {
         let now = self.answering();
         if self.role() != GroupRole::Leader || before.iter().any(|node| !now.contains(node)) {
@@ -109,7 +110,7 @@ impl Group {
         }
     }
 
-    /// `to` gets the state at `index`, which may be later than the one that was asked for.
+    /// Records that `to` is being sent a snapshot at `index`, which may be newer than requested.
     pub fn snapshot_begun(&mut self, to: NodeId, index: Index) {
         let progress = self.raw.raft.mut_prs().get_mut(to.0);
         if let Some(progress) = progress.filter(|it| it.state == ProgressState::Snapshot) {
@@ -117,41 +118,42 @@ impl Group {
         }
     }
 
-    /// The result of a transfer that [`super::Output::send_snapshot`] asked for.
+    /// Reports the result of a transfer that [`super::Output::send_snapshot`] requested.
     pub fn snapshot_sent(&mut self, to: NodeId, arrived: bool) {
         let status =
             if arrived { raft::SnapshotStatus::Finish } else { raft::SnapshotStatus::Failure };
         self.raw.report_snapshot(to.0, status);
     }
 
-    /// The connection to `to` has broken: raft sends only one message until it gets an answer.
+    /// Reports a broken connection to `to`. raft-rs then probes `to` with one append at a time.
     pub fn unreachable(&mut self, to: NodeId) {
         self.raw.report_unreachable(to.0);
     }
 
-    /// The last entry of another member, as reported in the handshake.
+    /// Records the last log entry that the member `from` reported in its handshake.
     pub fn reported(&mut self, from: NodeId, last: (Index, Term)) {
         self.guard.report(from, (last.1, last.0));
     }
 
-    /// Whether this node may ask for votes; at first it may not. Its owner allows it when the
-    /// node's wall clock is known to be near that of the majority.
+    /// Sets whether this node may request votes, which it initially may not. The owner allows it
+    /// once the node's wall clock is known to be close to the majority's clocks.
     pub fn set_may_lead(&mut self, may_lead: bool) {
         self.guard.may_lead = may_lead;
     }
 
-    /// While this is set, a member that has just started begins no campaign if there are learners.
-    /// It has no effect once a leader was known.
+    /// Sets whether a member that has just started postpones its first campaign if the group has
+    /// learners. Has no effect once the member has known a leader.
     pub fn await_learners(&mut self, awaits: bool) {
         self.guard.awaits_learners = awaits;
     }
 
-    /// Why this member asks for no votes, although its election timeout has passed.
+    /// Returns why this member requests no votes although its election timeout has expired.
     pub fn held_back(&self) -> Option<HeldBack> {
         self.guard.held_back().filter(|_| self.role() == GroupRole::Candidate)
     }
 
-    /// True while the log was cut in doubt and this limits the node's votes.
+    /// True while this member's voting is restricted because recovery truncated log entries that it
+    /// may have acknowledged.
     pub fn is_in_doubt(&self) -> bool {
         self.guard.doubt().is_some()
     }

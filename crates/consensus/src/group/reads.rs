@@ -20,20 +20,20 @@ use crate::observer::Moment;
 use crate::planted::{self, Planted};
 use crate::{Index, NodeId, Term};
 
-/// Every 256 rounds ask all members, to notice one that has become faster.
+/// One in this many read rounds contacts all members, to detect a member that has become faster.
 const ASK_ALL_ROUNDS: u64 = 256;
 
-/// Which members a round asks.
+/// Selects the followers that receive the heartbeat of a read round.
 #[derive(Debug, Default)]
 pub(super) struct Asking {
-    /// Members in the order of their last answers, the latest first.
+    /// Members ordered by their last timely response, most recent first.
     prompt: VecDeque<NodeId>,
-    /// The round that asks only these members, until everybody is asked again.
+    /// The latest round's number and its only recipients. `None` if heartbeats go to all members.
     only: Option<(u64, Vec<NodeId>)>,
 }
 
 impl Asking {
-    /// Round `number` asks `askers`, and as many others as a quorum needs.
+    /// Selects the recipients for round `number`: `askers`, plus enough voters to form a quorum.
     fn choose(
         &mut self,
         number: u64,
@@ -59,7 +59,7 @@ impl Asking {
         self.only = Some((number, chosen));
     }
 
-    /// `node` has answered a round that still waits, or has voted for this node.
+    /// Prefers `node` from now on, because it responded to a pending round or voted for this node.
     fn answered(&mut self, node: NodeId) {
         if self.prompt.front() != Some(&node) {
             self.prompt.retain(|other| *other != node);
@@ -67,7 +67,7 @@ impl Asking {
         }
     }
 
-    /// True when `message` need not be sent, because the other members are enough.
+    /// True if `message` is a read round's heartbeat to a member that the round did not select.
     pub(super) fn spares(&self, message: &Message) -> bool {
         if message.get_msg_type() != MessageType::MsgHeartbeat || message.context.is_empty() {
             return false;
@@ -89,15 +89,16 @@ impl Group {
     /// True when reads may be served: we lead, and an entry of our own term is committed. Before
     /// that, the commit index may be older than entries that a former leader has acknowledged.
     pub fn can_read(&self) -> bool {
-        // A removed leader goes on for a moment. If one other voter is left, raft-rs would let the
-        // removed leader answer alone.
+        // A removed leader briefly stays leader. If only one other voter remains, raft-rs would let
+        // the removed leader confirm reads without contacting that voter.
         let votes = self.raw.store().configuration().is_voter(self.node);
         self.role() == GroupRole::Leader && votes && self.raw.raft.commit_to_current_term()
     }
 
-    /// True if the commit index is the read index for a request in which `asker` has vouched for
-    /// `term`, without a round. The request was sent after its reads began. So if the asker and
-    /// this node are a quorum, no later term had a leader then (`docs/design/replication.md`).
+    /// True if a read index request from `asker`, which reported `term` as its current term, can be
+    /// answered with the commit index without a read round. The request was sent after its reads
+    /// began, so if `asker` and this node form a quorum, no later term had a leader at that time
+    /// (`docs/design/replication.md`).
     pub fn is_confirmed_by(&self, asker: NodeId, term: Term) -> bool {
         let configuration = self.raw.store().configuration();
         let is_quorum = configuration.has_quorum(|node| node == self.node || node == asker)
@@ -105,9 +106,10 @@ impl Group {
         is_quorum && term == self.term() && self.can_read()
     }
 
-    /// Starts a round at `now`. It asks `askers` in any case, because they wait for its heartbeat.
-    /// Its number comes back in [`Output::reads`], unless this node loses leadership first, which
-    /// [`Output::role_changed`] reports. `None` when [`Group::can_read`] is false.
+    /// Starts a read round at `now` and returns its number, or `None` if [`Group::can_read`] is
+    /// false. The round always contacts `askers`, because they wait for its heartbeat. The result
+    /// appears in [`Output::reads`], unless this node loses leadership first, which
+    /// [`Output::role_changed`] reports.
     pub fn start_round(&mut self, now: Mono, askers: &[NodeId]) -> Option<u64> {
         if planted::is(Planted::ReadBeforeOwnTermCommit) && !self.can_read() {
             return self.start_round_too_early(now);
@@ -125,8 +127,8 @@ impl Group {
         Some(number)
     }
 
-    /// Like any other round, but allowed before an entry of our own term is committed. raft-rs
-    /// repeats that check, so this avoids it.
+    /// A deliberate bug for the simulator: starts a read round before an entry of this leader's
+    /// term is committed, bypassing the same check in raft-rs.
     fn start_round_too_early(&mut self, now: Mono) -> Option<u64> {
         let votes = self.raw.store().configuration().is_voter(self.node);
         let is_alone = self.raw.raft.prs().is_singleton();
@@ -156,9 +158,9 @@ impl Group {
         self.can_read() && self.lease.holds(self.term(), now)
     }
 
-    /// Gives up the lease and transfers leadership to `to`. A later change of role shows the
-    /// result. If none comes within an election timeout, the transfer has failed: this node goes on
-    /// leading, but without a lease for the rest of the term.
+    /// Gives up the lease and transfers leadership to `to`. A role change indicates success.
+    /// Without one within an election timeout, the transfer has failed: this node remains the
+    /// leader, but has no lease for the rest of the term.
     pub fn transfer(&mut self, to: NodeId) {
         let term = self.term();
         if planted::is(Planted::LeaseKeptDuringTransfer) {
@@ -185,9 +187,10 @@ impl Group {
         out.reads.push((number, Index(index)));
     }
 
-    /// Notes which members answer heartbeats, and which answer rounds quickly.
+    /// Records which members respond to heartbeats, and which respond to read rounds quickly.
     pub(super) fn note_answer(&mut self, message: &Message) {
-        // Otherwise a new leader's first round might ask only the leader that has died.
+        // Prefer members that voted for this node. Otherwise a new leader's first read round might
+        // contact only the failed previous leader.
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject {
             return self.asking.answered(NodeId(message.from));
         }
@@ -202,14 +205,15 @@ impl Group {
         }
     }
 
-    /// After a tick, a round that still waits asks all members.
+    /// Resends the heartbeat of a read round to all members if the round is still pending at a
+    /// tick.
     pub(super) fn ask_everybody(&mut self) {
         if self.asking.only.take().is_some() && !self.rounds.is_empty() {
             self.raw.ping();
         }
     }
 
-    /// The next heartbeats go to all members, whatever the last round asked.
+    /// Makes the next heartbeats go to all members, regardless of the last read round's recipients.
     pub(super) fn ask_all_again(&mut self) {
         self.asking.only = None;
     }

@@ -9,8 +9,8 @@ use super::{Group, Outgoing};
 use crate::{Index, NodeId};
 
 impl Group {
-    /// Notes whether a quorum had the entries already that `message` acknowledges. Call it before
-    /// raft-rs sees the message.
+    /// Marks the sender of an append response as spare if a quorum already had the acknowledged
+    /// entries. Call it before raft-rs processes `message`.
     pub(super) fn note_acknowledged(&mut self, message: &Message) {
         let raft = &self.raw.raft;
         let has = |node: u64| raft.prs().get(node).is_some_and(|it| it.matched >= message.index);
@@ -22,22 +22,22 @@ impl Group {
             return;
         }
         self.spare.retain(|node| node.0 != message.from && raft.prs().get(node.0).is_some());
-        // The leader counts in any case: it applies nothing before its own disk has it.
+        // Always count the leader, because it must persist an entry before applying it anyway.
         if self.raw.store().configuration().has_quorum(|node| node == self.node || has(node.0)) {
             self.spare.push(NodeId(message.from));
         }
     }
 
-    /// On a leader: the commit index, and the last entry on its own disk. The entries between them
-    /// wait only for followers.
+    /// Returns the leader's commit index and last locally durable index, or `None` on other
+    /// members. The entries between the two wait only for followers.
     pub fn awaits_followers(&self) -> Option<(Index, Index)> {
         let raft = &self.raw.raft;
         let (commit, own) = (Index(raft.raft_log.committed), Index(raft.raft_log.persisted));
         (raft.state == StateRole::Leader).then_some((commit, own))
     }
 
-    /// Gives an append that was held back the present commit index. One of an earlier term keeps
-    /// its own: its entries may have been replaced since.
+    /// Updates the commit index in a delayed append. An append from an earlier term is left
+    /// unchanged, because its entries may have been replaced since.
     pub fn renew_commit(&self, append: &mut Outgoing) {
         let (raft, message) = (&self.raw.raft, &mut append.message);
         if (raft.state, raft.term) == (StateRole::Leader, message.term) {
@@ -45,7 +45,7 @@ impl Group {
         }
     }
 
-    /// True when `to` keeps up, and quicker members than it make a quorum.
+    /// True if `to` is replicating normally, and faster members form a quorum without it.
     pub(super) fn is_spare(&self, to: NodeId) -> bool {
         let raft = &self.raw.raft;
         let keeps_up = |node: NodeId| {

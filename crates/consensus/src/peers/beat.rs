@@ -21,21 +21,22 @@ use quorate_env::clock::Sleep;
 /// late by a beat or two.
 const SILENT_BEATS_MAX: u32 = 5;
 
-/// What one end knows about the other.
+/// The keepalive state of one end of a connection.
 pub(super) struct Beat {
     env: Env,
     every: Duration,
     timer: Sleep,
     silent: u32,
     spoken: bool,
-    /// Beats since this end has sent something.
+    /// The keepalive intervals since this end last sent data.
     quiet: u32,
-    /// What this end and the other one have announced.
+    /// The interval multipliers that this end and the other end have announced, in that order.
     stretches: (u8, u8),
 }
 
 impl Beat {
-    /// For a new connection; `every` is the same on both ends.
+    /// Starts the keepalive timer of a new connection. Both ends must use the same interval
+    /// `every`.
     pub(super) fn new(env: &Env, every: Duration) -> Self {
         let timer = env.clock.sleep(every);
         Self {
@@ -49,30 +50,29 @@ impl Beat {
         }
     }
 
-    /// Notes that something has arrived.
+    /// Records that data was received.
     pub(super) fn heard(&mut self) {
         self.silent = 0;
     }
 
-    /// Notes the other end's stretch; 0 if it has announced none.
+    /// Records the other end's interval multiplier; 0 if it has announced none.
     pub(super) fn told(&mut self, stretch: u8) {
         self.stretches.1 = stretch.max(1);
     }
 
-    /// Notes that something was sent.
+    /// Records that data was sent.
     pub(super) fn spoke(&mut self) {
         self.spoken = true;
     }
 
-    /// Lets the connection go on when all other tasks have had their turn.
+    /// Yields: wakes the connection's task again after all other ready tasks have run.
     pub(super) fn wake_later(&self, cx: &Context<'_>) {
         self.env.tasks.wake_later(cx.waker());
     }
 
-    /// Ready when it is time to send a beat; with the `wanted` stretch if that has to be announced.
+    /// Ready when a keepalive is due. Yields the `wanted` multiplier if that must be announced.
     ///
-    /// Must: be polled after reading, so that data which have arrived count before the time that
-    /// has passed.
+    /// Must be polled after reading, so that received data resets the timeout before it is checked.
     ///
     /// # Errors
     /// The other end has been silent for too long.
@@ -85,7 +85,7 @@ impl Beat {
             self.timer = self.env.clock.sleep(self.every);
             let wanted = u8::try_from(wanted().max(1)).unwrap_or(u8::MAX);
             if std::mem::replace(&mut self.stretches.0, wanted) != wanted {
-                // The other end has been right to be silent until now.
+                // Restart the timeout, because the old multiplier may have allowed the silence.
                 self.silent = 0;
                 return Poll::Ready(Ok(Some(wanted)));
             }

@@ -21,24 +21,24 @@ const PART_BYTES: usize = 256 * 1024;
 /// How much is read at once. A machine may have thousands of these connections.
 const READ_BYTES: usize = 16 * 1024;
 
-/// One end. Its owner calls [`receive`](Self::receive), [`is_beat_due`](Self::is_beat_due) and
-/// [`flush`](Self::flush), in this order, whenever its task is woken.
+/// One end of a connection. Whenever its task wakes, the owner calls [`receive`](Self::receive),
+/// [`is_beat_due`](Self::is_beat_due) and [`flush`](Self::flush), in this order.
 pub struct Connection {
     env: Env,
     stream: Box<dyn Stream>,
     beat_every: Duration,
-    /// `None` while both ends may be silent.
+    /// The keepalive state; `None` while keepalives are suspended.
     beat: Option<Beat>,
     waiting: VecDeque<Bytes>,
     sending: Outbox,
     buffer: BytesMut,
     deframer: Deframer,
-    /// The parts of the message that is arriving, and their bytes.
+    /// The received parts of the incomplete message, and their total size.
     parts: (Vec<Bytes>, usize),
     message_bytes_max: usize,
-    /// All that has arrived is read.
+    /// True if the last `receive` read all available data from the stream.
     is_listening: bool,
-    /// What was read and written since it has let other tasks go first.
+    /// The bytes read and written since this connection last yielded to other tasks.
     turn_bytes: usize,
 }
 
@@ -53,7 +53,8 @@ fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Erro
 }
 
 impl Connection {
-    /// For a stream whose handshake is done. A message beyond `message_bytes_max` ends it.
+    /// Wraps a stream after its handshake. Receiving a message above `message_bytes_max` is an
+    /// error.
     pub fn new(
         env: &Env,
         stream: Box<dyn Stream>,
@@ -88,22 +89,22 @@ impl Connection {
         }
     }
 
-    /// Queues a message. An empty one is a beat, which the other end's owner does not see.
+    /// Queues a message. An empty message is a keepalive, which the receiving owner does not see.
     pub fn send(&mut self, message: impl Into<Bytes>) {
         self.waiting.push_back(message.into());
     }
 
-    /// From now on it neither asks for beats nor misses them.
+    /// Suspends keepalives: none become due, and a silent peer causes no timeout.
     pub fn rest(&mut self) {
         self.beat = None;
     }
 
-    /// Ends the rest.
+    /// Resumes keepalives.
     pub fn wake(&mut self) {
         self.beat = Some(Beat::new(&self.env, self.beat_every));
     }
 
-    /// The parts of the next message, if it is there. Joining those of a large one takes long.
+    /// Returns the next complete message, if any, in parts, because joining a large one is slow.
     ///
     /// # Errors
     /// The connection is closed or broken, or its bytes can't be trusted.
@@ -143,14 +144,14 @@ impl Connection {
         }
     }
 
-    /// True if the owner has to send something, because it has not for a while.
+    /// True if the owner must send a keepalive, because the connection has been idle.
     ///
     /// # Errors
     /// The other end has been silent for too long.
     pub fn is_beat_due(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let Some(beat) = &mut self.beat else { return Ok(false) };
         if !self.is_listening {
-            // The owner takes no messages at the moment, so the silence is not the other's fault.
+            // The owner is not reading at the moment, so do not count this time against the peer.
             beat.heard();
         }
         let mut is_due = false;
@@ -160,7 +161,7 @@ impl Connection {
         Ok(is_due && self.waiting.is_empty() && self.sending.bytes() == 0)
     }
 
-    /// Writes what is queued, small messages together. True when nothing is left.
+    /// Writes queued messages, and coalesces small ones. Returns true when everything is written.
     ///
     /// # Errors
     /// The connection is broken.
@@ -182,7 +183,7 @@ impl Connection {
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())
     }
 
-    /// Puts the next parts into the empty outbox. False if there are none.
+    /// Moves the next message parts into the empty outbox as frames. False if nothing is queued.
     fn frame_some(&mut self) -> bool {
         while self.sending.bytes() < PART_BYTES
             && let Some(mut rest) = self.waiting.pop_front()

@@ -15,11 +15,11 @@ use super::{Hello, Purpose, Secret, Welcome, encrypted};
 
 /// The longest message of a handshake.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4096;
-/// A handshake that takes longer has failed.
+/// The timeout for a handshake.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
-/// When a name has several addresses, the time for each of them.
+/// The timeout per address when a host name resolves to several addresses.
 const ONE_OF_SEVERAL_TIME: Duration = Duration::from_secs(1);
-/// Joining takes longer, because an entry must be committed.
+/// The timeout for a join request, which is longer because an entry must be committed.
 const JOIN_TIME: Duration = Duration::from_secs(30);
 
 /// Why a connection failed.
@@ -34,7 +34,7 @@ pub enum DialError {
     /// The other side refuses us.
     #[error("refused: {0}")]
     Refused(String),
-    /// It took too long.
+    /// The connection attempt timed out.
     #[error("timed out")]
     Slow,
 }
@@ -54,7 +54,7 @@ impl DialError {
 
 /// A connection that was accepted.
 pub struct Dialled {
-    /// What the acceptor has said about itself.
+    /// The accepting node's information about itself.
     pub welcome: Welcome,
     /// The connection.
     pub stream: Box<dyn Stream>,
@@ -98,8 +98,8 @@ pub async fn dial(
     timeout(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
 }
 
-/// A name may have several addresses, of one machine or of many nodes; this takes the first one
-/// that accepts us. The name is looked up at each attempt, because its addresses may change.
+/// Connects to the first address of `addr` that accepts us. A host name may resolve to one node or
+/// to many, and is resolved on each attempt because its addresses may change.
 async fn dial_any(
     env: &Env,
     secret: &Secret,
@@ -119,7 +119,7 @@ async fn dial_any(
         let one = timeout(env, ONE_OF_SEVERAL_TIME, dial_one(env, secret, addr, hello)).await;
         match one.unwrap_or(Err(DialError::Slow)) {
             Ok(dialled) => return Ok(dialled),
-            // A refusal by a node says more than a missing answer from another address.
+            // Keep an earlier rejection, which is more informative than another address's error.
             Err(error) if matches!(failure, DialError::Refused(_)) => drop(error),
             Err(error) => failure = error,
         }
@@ -137,8 +137,8 @@ async fn dial_one(
     shake(env, secret, stream, hello).await
 }
 
-/// All present addresses of `addrs`, each once, in order. A name that can't be looked up is
-/// returned as it is.
+/// Resolves `addrs` to a list of addresses, in order and without duplicates. A name that can't be
+/// resolved is returned unchanged.
 pub async fn all_addrs(env: &Env, addrs: &[String]) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for addr in addrs {
@@ -192,9 +192,9 @@ async fn shake(
     }
 }
 
-/// Checks the proof of an acceptor that does not encrypt, and returns our own. The acceptor's proof
-/// also covers our offer to encrypt. So nobody on the way has removed the offer, and the acceptor
-/// really can't use it.
+/// Verifies the authentication proof of an acceptor that does not encrypt, and returns our proof.
+/// The acceptor's proof covers our encryption offer, which rules out a downgrade attack that
+/// removes the offer.
 fn answer(
     secret: &Secret,
     said: encrypted::Messages<'_>,
@@ -203,7 +203,7 @@ fn answer(
     if let [_, []] = said {
         return Err(DialError::Stranger(String::from_utf8_lossy(proof).into_owned()));
     }
-    // The secret that fits the acceptor's proof is the one that it will accept from us.
+    // Use the secret that matches the acceptor's proof, because the acceptor expects that secret.
     let shared =
         secret.accepted().find(|it| it.verify(ACCEPTOR, &said, proof)).ok_or_else(|| {
             let text =
@@ -221,15 +221,15 @@ fn answer(
 /// The acceptor's answer to HELLO.
 struct Heard {
     welcome: Bytes,
-    /// What the acceptor will show, if it encrypts the rest.
+    /// The kind of TLS credential that the acceptor will present, if it offers encryption.
     offer: Option<Shown>,
-    /// Its proof, if it does not.
+    /// The acceptor's authentication proof; empty if it offers encryption.
     proof: Bytes,
 }
 
-/// The acceptor's answer comes at once, whatever we ask for. So this needs only a short time limit.
-/// Otherwise a joining node that has reached another program's port would wait as long as for a
-/// committed entry.
+/// Reads the acceptor's response to HELLO. The response is immediate for every purpose, so the
+/// timeout is short. Otherwise a joining node that has reached another program's port would wait
+/// for the whole join timeout.
 async fn hear_welcome(
     env: &Env,
     secret: &Secret,

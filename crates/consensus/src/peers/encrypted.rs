@@ -25,7 +25,8 @@ fn no_cipher() -> io::Error {
     )
 }
 
-/// Encrypts a connection that we have opened. The acceptor has offered to show `shown`.
+/// Encrypts a connection that we opened. `shown` is the kind of credential that the acceptor
+/// offered.
 pub(super) async fn dialled(
     secret: &Secret,
     stream: Box<dyn Stream>,

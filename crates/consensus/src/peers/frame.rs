@@ -12,11 +12,11 @@ pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes in front of the payload.
 pub(super) const HEADER_BYTES: usize = 9;
 
-/// A connection checks, encrypts, sends or receives so many bytes before other tasks get their
-/// turn. Heartbeats must not wait until a large entry has passed.
+/// How many bytes a connection checksums, encrypts, sends or receives before it yields to other
+/// tasks, so that a large entry does not delay heartbeats.
 pub(super) const TURN_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The tag of a frame that says that its sender is still there. It is empty, or has a new stretch.
+/// The tag of a keepalive frame. Its payload is empty, or is a new keepalive interval multiplier.
 const BEAT: u8 = 5;
 
 /// What a frame contains.
@@ -26,9 +26,9 @@ pub enum FrameKind {
     Raft,
     /// A part of a snapshot.
     Snapshot,
-    /// The answer to a snapshot: arrived or not.
+    /// The receiver's report of whether a snapshot transfer succeeded.
     SnapshotDone,
-    /// Bytes of the node crate.
+    /// An opaque message of the node crate.
     Node,
 }
 
@@ -50,14 +50,14 @@ pub(super) fn empty_sum(kind: FrameKind) -> u32 {
     crc32c::crc32c(&[kind.tag()])
 }
 
-/// What precedes a payload of at most [`FRAME_BYTES_MAX`].
+/// Encodes the frame header for a payload of at most [`FRAME_BYTES_MAX`].
 pub(super) fn header(kind: FrameKind, payload_bytes: usize, sum: u32) -> [u8; HEADER_BYTES] {
     let [l0, l1, l2, l3] = u32::try_from(payload_bytes).unwrap_or(u32::MAX).to_le_bytes();
     let [s0, s1, s2, s3] = sum.to_le_bytes();
     [l0, l1, l2, l3, s0, s1, s2, s3, kind.tag()]
 }
 
-/// Appends a beat, which may announce its sender's new [stretch](super::beat).
+/// Appends a keepalive frame, which may announce a new [interval multiplier](super::beat).
 pub(super) fn put_beat(out: &mut Vec<u8>, stretch: Option<u8>) {
     let sum = crc32c::crc32c_append(crc32c::crc32c(&[BEAT]), stretch.as_slice());
     out.extend_from_slice(&u32::from(stretch.is_some()).to_le_bytes());
@@ -66,14 +66,14 @@ pub(super) fn put_beat(out: &mut Vec<u8>, stretch: Option<u8>) {
     out.extend(stretch);
 }
 
-/// Finds the frames of one connection. It checks their bytes as they arrive, so the end of a large
-/// frame takes no longer than any other piece.
+/// Splits a connection's byte stream into frames. It computes checksums as the bytes arrive, so
+/// that completing a large frame causes no long pause.
 #[derive(Debug, Default)]
 pub(super) struct Deframer {
-    /// How many bytes of the first frame, from its kind on, are in `sum`.
+    /// How many bytes of the current frame, starting at its kind byte, the checksum `sum` covers.
     checked: usize,
     sum: u32,
-    /// What the last beat with a stretch has announced; 0 before that.
+    /// The keepalive interval multiplier that the peer last announced; 0 if none.
     pub(super) stretch: u8,
 }
 

@@ -17,10 +17,9 @@
 //! acceptor -> dialler    the same, VERDICT
 //! ```
 //!
-//! With shards, [`Sharding`] follows the nonce in both messages.
-//! Later versions may add data after that; this version does not read them. (Versions up to
-//! 0.1.0 refuse such a message as malformed, and say so. To reach them, send it again without these
-//! data.)
+//! In a sharded cluster, [`Sharding`] follows the nonce in both messages. Later versions may append
+//! more data, which this version ignores. (Versions up to 0.1.0 reject such a message as malformed.
+//! To reach them, resend the message without the additional data.)
 //!
 //! Each proof is HMAC-SHA-256 with the cluster's secret. It covers a label that differs per side
 //! and all bytes exchanged so far, so that a proof can be neither replayed nor reflected. Nothing
@@ -45,21 +44,21 @@ pub enum Purpose {
     Control,
     /// A bulk link.
     Bulk,
-    /// Only to learn the other node's info.
+    /// Only requests the other node's handshake information.
     Probe,
-    /// To be added to the cluster.
+    /// Asks the other node to add this node to its cluster.
     Join,
-    /// To pass on a request of a client. After the verdict the connection belongs to the caller.
+    /// Relays a client request. After the handshake, the caller takes over the connection.
     Relay,
-    /// To say that one cluster has taken the place of another. It ends with the verdict.
+    /// Announces that one cluster has replaced another. The connection ends after the handshake.
     TakenOver {
-        /// The cluster that must serve no more.
+        /// The cluster that must stop serving.
         old: ClusterId,
-        /// The cluster that has taken its place.
+        /// The cluster that has replaced `old`.
         by: ClusterId,
     },
-    /// Between roots: to reach the machine's member of this shard. After the verdict the connection
-    /// belongs to the caller.
+    /// Connects one root group member to another, to reach that node's replica of this shard. After
+    /// the handshake, the caller takes over the connection.
     Shard(u16),
     /// Like [`Purpose::Probe`], but the memory limit in the reply is the highest cluster-wide limit
     /// that the other node can adopt.
@@ -108,22 +107,22 @@ impl Purpose {
 /// The first message of the dialling side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Why it connects.
+    /// The purpose of the connection.
     pub purpose: Purpose,
-    /// Who it is.
+    /// The connecting node's information about itself.
     pub info: NodeInfo,
-    /// Which member it looks for; 0: any node that answers.
+    /// The member that the connecting node expects to reach; 0 for any node.
     pub to: NodeId,
-    /// That member's instance.
+    /// The expected member's instance, which identifies its data directory.
     pub to_instance: u64,
 }
 
 /// What the accepting side says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Welcome {
-    /// Who it is.
+    /// The accepting node's information about itself.
     pub info: NodeInfo,
-    /// Its wall clock, Unix milliseconds.
+    /// The accepting node's wall clock, in Unix milliseconds.
     pub wall_ms: u64,
 }
 
@@ -182,7 +181,7 @@ pub(super) enum HelloError {
 }
 
 impl Hello {
-    /// For any node that answers there.
+    /// Creates a HELLO for whichever node is listening at the address.
     pub fn to_anyone(info: NodeInfo, purpose: Purpose) -> Self {
         Self { purpose, info, to: NodeId(0), to_instance: 0 }
     }
@@ -217,7 +216,7 @@ impl Hello {
 }
 
 impl Welcome {
-    /// All bytes except the proof, which covers them.
+    /// Encodes WELCOME. The authentication proof, which covers these bytes, is sent separately.
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
         put_varint(&mut out, WIRE_FORMAT);

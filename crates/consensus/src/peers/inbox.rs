@@ -12,21 +12,22 @@ use bytes::Bytes;
 use super::{FrameKind, LinkKind};
 use crate::{NodeId, Share};
 
-/// When more bytes than this wait, connections are not read.
+/// Connections are not read while more than this many bytes are queued.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// When more bytes of snapshots than this are in memory, connections that bring them are not read.
+/// Connections that deliver snapshots are not read while more snapshot bytes than this are
+/// buffered.
 const SNAPSHOT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// What a connection brings, because the limits differ.
+/// The kind of traffic on a connection, which determines the limits that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Freight {
-    /// Messages.
+    /// Messages only.
     Messages,
     /// Messages and parts of snapshots.
     Snapshots,
 }
 
-/// News from a connection.
+/// A received frame, or a change in the state of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A frame from a member.
@@ -51,7 +52,7 @@ struct State {
     snapshot_bytes: usize,
     reader: Option<Waker>,
     writers: Vec<Waker>,
-    /// For each link that reaches us: the run of its node, and the number of its newest connection.
+    /// For each incoming link: the sender's process ID (`run`) and the newest connection's number.
     newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
     connections: u64,
     share: Share,
@@ -84,14 +85,14 @@ impl std::fmt::Debug for Inbox {
 }
 
 impl Inbox {
-    /// An empty one, for a member with this part of its process.
+    /// Creates an empty inbox for a member with this `share` of the node's limits.
     pub fn new(share: Share) -> Self {
         let inbox = Self(Rc::default());
         inbox.keep_to(share);
         inbox
     }
 
-    /// Keeps to another part of the process.
+    /// Resizes the inbox's limits to a new `share` of the node's limits.
     pub fn keep_to(&self, share: Share) {
         let mut state = self.0.borrow_mut();
         (state.share, state.bytes_max) = (share, share.of(WAITING_BYTES_MAX));
@@ -119,7 +120,7 @@ impl Inbox {
         }
     }
 
-    /// `from`, in this run of its process, has opened a new connection for `link`.
+    /// Registers a new connection for `link` from the process `run` of node `from`.
     pub(super) fn connect(&self, from: NodeId, run: u64, link: LinkKind) -> Source {
         let mut state = self.0.borrow_mut();
         state.connections += 1;
@@ -128,14 +129,14 @@ impl Inbox {
         source
     }
 
-    /// True if its node has given it up for a newer one. What still arrives on it would come after
-    /// frames that were sent later.
+    /// True if the same process has opened a newer connection for the link. Frames that still
+    /// arrive on `source` would be out of order.
     pub(super) fn is_replaced(&self, source: Source) -> bool {
         let newest = self.0.borrow().newest.get(&source.link).copied();
         newest.is_some_and(|(run, number)| run == source.run && number > source.number)
     }
 
-    /// Ready when more may be read.
+    /// Ready when the inbox has space for more frames from a connection with this kind of traffic.
     pub(super) fn poll_space(&self, freight: Freight, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.borrow_mut();
         let snapshots = freight == Freight::Snapshots;
@@ -148,7 +149,7 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// The next event, in the order of arrival. A part of a snapshot counts until [`Inbox::settle`]
+    /// Removes the oldest event. A snapshot chunk counts against the limit until [`Inbox::settle`]
     /// is called for it.
     pub fn pop(&self) -> Option<Event> {
         let mut state = self.0.borrow_mut();
@@ -163,7 +164,7 @@ impl Inbox {
         Some(event)
     }
 
-    /// A part of a snapshot, with a payload of `payload_bytes`, is no longer in memory.
+    /// Releases `payload_bytes` of the snapshot limit, once a chunk is no longer in memory.
     pub fn settle(&self, payload_bytes: usize) {
         let mut state = self.0.borrow_mut();
         state.snapshot_bytes = state.snapshot_bytes.saturating_sub(payload_bytes);

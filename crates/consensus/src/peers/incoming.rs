@@ -67,7 +67,7 @@ pub async fn accept(
     None
 }
 
-/// Requests are taken only from this cluster, and only by the member for which they are meant.
+/// Accepts a relay or shard connection only from this cluster, and only if it names this member.
 fn admit_relay(admission: &dyn Admission, hello: &Hello) -> Result<(), String> {
     let own = admission.info();
     if own.cluster.0 == 0 || (own.cluster, own.node) != (hello.info.cluster, hello.to) {
@@ -77,7 +77,7 @@ fn admit_relay(admission: &dyn Admission, hello: &Hello) -> Result<(), String> {
     is_heard.then_some(()).ok_or_else(|| format!("{} is no longer a member", hello.info.name))
 }
 
-/// The handshake; `None` when the peer was refused.
+/// Performs the accepting side of the handshake. Returns `None` if the peer was rejected.
 async fn shake(
     env: &Env,
     secret: &Secret,
@@ -91,7 +91,7 @@ async fn shake(
         Ok(hello) if magic == PEER_MAGIC => hello,
         Ok(_) => return Ok(None),
         Err(error) => {
-            // First an empty welcome, then the reason: every later format can read this.
+            // Send an empty WELCOME and then the reason, which every later wire format can read.
             put_message(&mut stream, b"").await?;
             put_message(&mut stream, error.to_string().as_bytes()).await?;
             return Ok(None);
@@ -111,7 +111,7 @@ async fn shake(
         }
         Purpose::Probe | Purpose::MemoryCapacity => Ok(()),
         Purpose::Relay | Purpose::Shard(_) => admit_relay(admission, &hello),
-        // The result follows when the entry is committed.
+        // The caller sends the verdict once the membership change is committed.
         Purpose::Join => return Ok(Some((hello, stream))),
     };
     match verdict {
@@ -198,7 +198,7 @@ pub(super) async fn read_frames(
     }
 }
 
-/// Tells [`Admission`] that a peer speaks to us on this connection, until this is dropped.
+/// A guard that registers an incoming connection with [`Admission`] until it is dropped.
 struct Speaking<'a> {
     admission: &'a dyn Admission,
     info: &'a NodeInfo,
@@ -217,14 +217,14 @@ impl Drop for Speaking<'_> {
     }
 }
 
-/// A connection that brings frames. We send nothing on it except beats.
+/// An incoming connection that delivers frames. This end sends only keepalives on it.
 struct Incoming {
     stream: Box<dyn Stream>,
     buffer: BytesMut,
     /// Size of the last frame. The next one is often as large, and a buffer that must grow is
     /// copied.
     frame_bytes: usize,
-    /// What was read since other tasks had their turn.
+    /// The bytes read since this connection last yielded to other tasks.
     turn_bytes: usize,
     freight: Freight,
     beat: Beat,
@@ -240,7 +240,7 @@ impl Incoming {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         if inbox.poll_space(self.freight, cx).is_pending() {
-            // We do not read at the moment, so the silence is not the other side's fault.
+            // The inbox is full and reading is paused, so do not count this time against the peer.
             self.beat.heard();
         } else if self.turn_bytes >= TURN_BYTES_MAX {
             self.beat.wake_later(cx);
@@ -252,7 +252,7 @@ impl Incoming {
         self.turn_bytes = 0;
         while let Poll::Ready(due) = self.beat.poll(cx, stretch) {
             let news = due?;
-            // If an earlier beat is still unsent, that one is enough.
+            // An unsent earlier keepalive is enough, unless there is a new multiplier to announce.
             if self.unsent.is_empty() || news.is_some() {
                 frame::put_beat(&mut self.unsent, news);
             }
@@ -262,7 +262,8 @@ impl Incoming {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        // A large frame has the space that it needs. Growing just before its end would copy it.
+        // Space for a large frame is already reserved. Growing the buffer near its end would copy
+        // it.
         let is_large = self.buffer.len() > READ_BYTES_MAX;
         if !is_large && self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
             let frame = (self.frame_bytes + self.frame_bytes / 4).min(READ_BYTES_MAX);

@@ -35,7 +35,7 @@ pub(super) struct Target {
     pub(super) link_kind: LinkKind,
 }
 
-/// What a link needs from its owner.
+/// The dependencies of a link's task.
 pub(super) struct Parts {
     pub(super) env: Env,
     pub(super) secret: Secret,
@@ -48,8 +48,8 @@ pub(super) struct Parts {
 pub(super) struct Link {
     to: Target,
     queue: RefCell<Outbox>,
-    /// The limit for Raft's messages. Nobody repeats the other frames, which have the limits of
-    /// their senders.
+    /// The queue limit for Raft messages, which Raft retries. Other frames are not retried, so they
+    /// are subject only to their senders' limits and to `QUEUE_BYTES_MAX`.
     raft_bytes_max: Cell<usize>,
     pub(super) up: Cell<bool>,
     closed: Cell<bool>,
@@ -132,8 +132,7 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                 let ended = pump(&link, stream, beat, &stretch).await;
                 link.up.set(false);
                 down_since = parts.env.clock.now();
-                // These frames will never reach the peer, so they must not take memory while it is
-                // away.
+                // Free the queued frames, because they will never reach the peer.
                 link.queue.take();
                 parts.inbox.push(Event::Down(link.to.node, link.to.link_kind));
                 tracing::debug!(
@@ -189,15 +188,15 @@ async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialEr
     let Welcome { info, wall_ms } = &dialled.welcome;
     let mut info = info.clone();
     if info.node.0 == 0 {
-        // It answered before it learnt its number from us.
+        // The peer sent WELCOME before it adopted the node ID from our HELLO.
         info.node = link.to.node;
     }
     parts.admission.met(&info, *wall_ms).map_err(DialError::Refused)?;
     Ok(dialled.stream)
 }
 
-/// Sends queued frames until the connection breaks. Everything that has gathered goes into one
-/// write.
+/// Sends queued frames until the connection breaks, and coalesces them into as few writes as
+/// possible.
 pub(super) async fn pump(
     link: &Link,
     stream: Box<dyn Stream>,
@@ -230,11 +229,11 @@ pub(super) async fn pump(
     .await
 }
 
-/// A connection that is ready.
+/// An established outgoing connection.
 struct Pump {
     stream: Box<dyn Stream>,
     beat: Beat,
-    /// The beginning of the acceptor's next beat.
+    /// The received bytes of an incomplete keepalive frame from the acceptor.
     beats: BytesMut,
     deframer: Deframer,
     sending: Outbox,
@@ -245,7 +244,7 @@ impl Pump {
         self.sending.bytes() == 0
     }
 
-    /// Reads the acceptor's beats, which are all that it sends.
+    /// Reads the acceptor's keepalives, which are the only frames that it sends.
     fn listen(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let mut heard = [0_u8; 64];
         loop {
@@ -267,7 +266,7 @@ impl Pump {
         }
     }
 
-    /// Continues writing, with what is left of `turn_bytes`; true when everything is written.
+    /// Writes at most `turn_bytes` and deducts them. Returns true when everything is written.
     fn send(&mut self, cx: &mut Context<'_>, turn_bytes: &mut usize) -> io::Result<bool> {
         while !self.is_idle() {
             *turn_bytes -= self.sending.check(*turn_bytes);

@@ -8,43 +8,43 @@ use crate::{Index, NodeId, Term};
 /// What a node says about itself in every handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// Its cluster; 0: none yet, it waits to be added.
+    /// The node's cluster; 0 while the node is waiting to be added to one.
     pub cluster: ClusterId,
-    /// Its number; 0: none yet.
+    /// The node's ID; 0 if none is assigned yet.
     pub node: NodeId,
-    /// Its name (`--id`).
+    /// The node's name (`--id`).
     pub name: String,
-    /// A random number from when its data directory was made. It distinguishes nodes with the same
-    /// name.
+    /// A random number chosen when the node's data directory was created. It distinguishes nodes
+    /// with the same name.
     pub instance: u64,
-    /// A random number from the start of its process; while it is the same, its log has lost
-    /// nothing. 0: not known.
+    /// A random number chosen when the node's process started; 0 if unknown. While it stays the
+    /// same, the node's log has lost no entries.
     pub run: u64,
     /// `host:port` for other members.
     pub peer_addr: String,
     /// `host:port` for clients.
     pub client_addr: String,
-    /// The last entry of its log.
+    /// The index and term of the node's last log entry.
     pub last: (Index, Term),
-    /// Its `--max-memory`.
+    /// The node's `--max-memory` setting.
     pub max_memory_bytes: u64,
-    /// Its former number, which it can't use any more because it has lost a part of its log; 0:
+    /// The node's former ID, which it can't use any more because it lost part of its log; 0 if
     /// none.
     pub lost_node: NodeId,
-    /// Its log was cut in doubt: it may lack entries that the node has acknowledged, and the node
-    /// knows that.
+    /// True if the node knows that recovery truncated log entries that it may have acknowledged.
     pub in_doubt: bool,
-    /// It wants to be added without a vote.
+    /// True if the node wants to join as a learner.
     pub learner: bool,
-    /// The member that it should replace when it is added; 0: none.
+    /// The member that the node should replace when it joins; 0 if none.
     pub replaces: NodeId,
-    /// How many nodes, itself included, will bootstrap a cluster together; 0: it is not doing so.
+    /// How many nodes, including this one, will bootstrap a cluster together; 0 if not
+    /// bootstrapping.
     pub expect: u64,
-    /// The cluster that it has promised for good to found with others; 0: none yet.
+    /// The cluster that the node has irrevocably promised to bootstrap with others; 0 if none yet.
     pub pledge: ClusterId,
-    /// The lowest and the highest cluster format that it supports.
+    /// The range of cluster formats that the node supports.
     pub formats: Formats,
-    /// Its part in a cluster with shards.
+    /// The node's role in a sharded cluster.
     pub sharding: Sharding,
 }
 

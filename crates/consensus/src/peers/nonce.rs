@@ -21,7 +21,7 @@ use crate::codec::{DecodeError, Reader};
 
 const BYTES: usize = 32;
 const RUN_BYTES: usize = 8;
-/// Where the offer begins, and the MAC within it.
+/// The byte offsets of the encryption offer and of its MAC within the nonce.
 const OFFER: usize = 24;
 const MAC: usize = 25;
 
@@ -33,7 +33,7 @@ const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
 pub(super) struct Nonce([u8; BYTES]);
 
 impl Nonce {
-    /// A new nonce of the process with this `run`; 0: a random number takes its place.
+    /// Generates a nonce for the process `run`. If `run` is 0, a random number is used instead.
     pub(super) fn draw(env: &Env, run: u64) -> Self {
         let words = [(); 4].map(|()| env.rng.next_u64());
         Self::of(run, words)
@@ -49,8 +49,8 @@ impl Nonce {
         Self(bytes)
     }
 
-    /// Adds an offer, if `secret` comes with a cipher. `answered` is the HELLO in a WELCOME, and
-    /// empty in a HELLO.
+    /// Adds an encryption offer if `secret` has a cipher. For a WELCOME, `answered` is the received
+    /// HELLO. For a HELLO, it is empty.
     pub(super) fn offering(mut self, secret: &Secret, answered: &[u8]) -> Self {
         let Some(cipher) = secret.cipher() else { return self };
         let shown = SHOWN.iter().find(|(_, shown)| *shown == cipher.shows());
@@ -64,8 +64,8 @@ impl Nonce {
         self
     }
 
-    /// What the sender will show, if the nonce has an offer that was made with `secret` in answer
-    /// to `answered`.
+    /// Returns the kind of TLS credential that the sender will present, if the nonce contains an
+    /// encryption offer whose MAC is valid for `secret` and `answered`.
     pub(super) fn offer(&self, secret: &Secret, answered: &[u8]) -> Option<Shown> {
         secret.cipher()?;
         let (said, mac) = self.0.split_at_checked(MAC)?;
@@ -73,7 +73,8 @@ impl Nonce {
         secret.verify_beginning(LABEL, &[answered, said], mac).then_some(shown)
     }
 
-    /// The number of the sender's run. (Older versions send a random one, which never comes twice.)
+    /// Returns the number that identifies the sender's process. (Older versions send a new random
+    /// number in every nonce.)
     pub(super) fn run(&self) -> u64 {
         self.0.first_chunk::<RUN_BYTES>().map_or(0, |run| u64::from_le_bytes(*run))
     }

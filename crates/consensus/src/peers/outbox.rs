@@ -14,9 +14,9 @@ const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// Everything up to the end of the last large frame. No part is empty.
+    /// The queued data up to the end of the last large frame. No part is empty.
     parts: VecDeque<Part>,
-    /// The frames after that.
+    /// The small frames that follow `parts`, coalesced in one buffer.
     last: Vec<u8>,
     /// How much of `last` was sent.
     sent: usize,
@@ -27,7 +27,7 @@ pub(super) struct Outbox {
 #[derive(Debug)]
 enum Part {
     Ready(Bytes),
-    /// The header of a large frame, whose `sum` lacks the `unchecked` rest of the payload.
+    /// The header of a large frame whose checksum `sum` does not cover the `unchecked` payload yet.
     Header {
         kind: FrameKind,
         payload_bytes: usize,
@@ -42,8 +42,8 @@ impl Outbox {
         self.part_bytes + self.last.len() - self.sent
     }
 
-    /// Adds a frame whose payload is what `write` appends, and then `tail`. False if that is too
-    /// large.
+    /// Queues a frame whose payload is the output of `write` followed by `tail`. Returns false if
+    /// the payload is too large.
     pub(super) fn push(
         &mut self,
         kind: FrameKind,
@@ -73,7 +73,7 @@ impl Outbox {
         true
     }
 
-    /// Makes parts of the buffer, in which a large frame begins at `start`.
+    /// Moves the buffer `last`, in which a large frame begins at `start`, and `tail` into `parts`.
     #[cold]
     fn end_large(&mut self, kind: FrameKind, start: usize, tail: Bytes) {
         let written = Bytes::from(std::mem::take(&mut self.last));
@@ -88,12 +88,13 @@ impl Outbox {
         self.parts.extend(payload.into_iter().flatten());
     }
 
-    /// Adds a beat, see [`frame::put_beat`].
+    /// Queues a keepalive frame, see [`frame::put_beat`].
     pub(super) fn push_beat(&mut self, stretch: Option<u8>) {
         frame::put_beat(&mut self.last, stretch);
     }
 
-    /// If a large frame is next, adds up to `bytes_max` to its checksum. Returns how many.
+    /// If a large frame is next, checksums up to `bytes_max` more of its bytes. Returns their
+    /// count.
     pub(super) fn check(&mut self, bytes_max: usize) -> usize {
         let Some(first) = self.parts.front_mut() else { return 0 };
         let Part::Header { kind, payload_bytes, sum, unchecked } = first else { return 0 };
@@ -110,7 +111,7 @@ impl Outbox {
         checked
     }
 
-    /// The next bytes to send; none while they wait for [`Outbox::check`].
+    /// Returns the next bytes to send; empty until [`Outbox::check`] completes a pending checksum.
     pub(super) fn chunk(&self) -> &[u8] {
         match self.parts.front() {
             Some(Part::Ready(bytes)) => bytes,
@@ -119,7 +120,7 @@ impl Outbox {
         }
     }
 
-    /// So many bytes of the chunk were sent.
+    /// Marks the first `count` bytes of the current chunk as sent.
     pub(super) fn advance(&mut self, count: usize) {
         if let Some(Part::Ready(bytes)) = self.parts.front_mut() {
             bytes.advance(count);

@@ -12,7 +12,7 @@ use sha2::Sha256;
 #[derive(Clone, Default)]
 pub struct Secret {
     bytes: Bytes,
-    /// Another one that members may have, while they change theirs; empty if there is none.
+    /// A second secret that is accepted during a rolling change of the secret; empty if none.
     other: Bytes,
     cipher: Option<Arc<dyn Cipher>>,
 }
@@ -37,7 +37,7 @@ impl Secret {
         Self { other: Self::new(other).bytes, ..self }
     }
 
-    /// All that a member may have, this one first.
+    /// Returns every secret that a peer may use, starting with the primary secret.
     pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
         let other = Self { bytes: self.other.clone(), ..self.clone() };
         let both = [self.clone()].into_iter().chain((!other.is_empty()).then_some(other));
@@ -99,7 +99,7 @@ impl Secret {
         self.mac(side, said).is_some_and(|mac| mac.verify_slice(proof).is_ok())
     }
 
-    /// Whether a proof begins with `beginning`.
+    /// True if `beginning` is a prefix of the correct proof, that is, a valid truncated MAC.
     pub(super) fn verify_beginning(&self, side: &[u8], said: &[&[u8]], beginning: &[u8]) -> bool {
         self.mac(side, said).is_some_and(|mac| mac.verify_truncated_left(beginning).is_ok())
     }
@@ -108,7 +108,7 @@ impl Secret {
 /// The labels in the proofs of the two sides, on a connection that is not encrypted.
 pub(super) const ACCEPTOR: &[u8] = b"quorate acceptor 1";
 pub(super) const DIALLER: &[u8] = b"quorate dialler 1";
-/// The same for an encrypted connection.
+/// The labels in the proofs of the two sides, on an encrypted connection.
 pub(super) const ENCRYPTED_ACCEPTOR: &[u8] = b"quorate acceptor 2";
 pub(super) const ENCRYPTED_DIALLER: &[u8] = b"quorate dialler 2";
 

@@ -12,40 +12,40 @@ use super::dial::take_message;
 use super::{ClusterId, Hello};
 use crate::codec::{DecodeError, Reader, put_varint};
 
-/// How a refusal begins that every split has: the members of the parent and the learners do not
-/// take its steps at one moment.
+/// The prefix of handshake rejections that are expected in every shard split, because the parent's
+/// members and the learners do not perform its steps simultaneously.
 pub const IN_A_SPLIT: &str = "in a split, ";
 
-/// The member of a shard warns only of refusals that last longer. Every move has shorter ones,
-/// because the machines learn of its steps one after another.
+/// How long a shard member's connection may be rejected before it logs a warning. Every shard move
+/// causes brief rejections, because nodes learn of its steps at different times.
 pub const PASSING_REFUSAL: Duration = Duration::from_secs(10);
 
-/// A node's part in a cluster with shards.
+/// A node's role in a sharded cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sharding {
-    /// It has no shards. While it is in no cluster, it may still join one that has.
+    /// The node has no shards. If it is in no cluster yet, it may still join a sharded one.
     #[default]
     None,
-    /// Its program can't run shards. In a handshake this looks like [`Sharding::None`].
+    /// The node is embedded in a program that can't run shards. Encoded like [`Sharding::None`].
     Unsupported,
-    /// It is the member of the root on its machine, or wants to be.
+    /// The sender is its node's member of the root group, or wants to become one.
     Root {
         /// The number of shards.
         shards: u16,
     },
-    /// It is the member of a shard on its machine.
+    /// The sender is its node's member of a shard.
     Shard {
-        /// Which one, from 1.
+        /// The shard's number, starting at 1.
         shard: u16,
-        /// The cluster of the root. A member that joins knows no other id.
+        /// The root group's cluster ID, which is the only ID that a joining member knows.
         root: ClusterId,
     },
-    /// It is the learner of a split, and calls a member of the parent. To its other learners it is
-    /// a member of the child already.
+    /// The sender is a learner in a shard split, and is connecting to a member of the parent. To
+    /// the other learners, it already identifies itself as a member of the child.
     Split {
         /// The shard that is split; 0: the root.
         parent: u16,
-        /// The cluster of the root.
+        /// The root group's cluster ID.
         root: ClusterId,
         /// The number of the split.
         number: u64,
@@ -57,12 +57,12 @@ const SHARD: u8 = 2;
 const SPLIT: u8 = 3;
 
 impl Sharding {
-    /// The shard; 0 for every other node.
+    /// Returns the shard that the handshake is for, or 0 if it is not for a shard.
     pub fn shard(self) -> u16 {
         if let Self::Shard { shard, .. } = self.called() { shard } else { 0 }
     }
 
-    /// The learner of a split counts as a member of the group that it calls.
+    /// Maps a split's learner to the parent group that it connects to. Other roles are unchanged.
     fn called(self) -> Self {
         match self {
             Self::Split { parent: 0, .. } => Self::None,
@@ -71,12 +71,12 @@ impl Sharding {
         }
     }
 
-    /// The number of shards of a root; 0 for every other node.
+    /// Returns the number of shards for a root group member, and 0 for any other role.
     pub fn shards(self) -> u16 {
         if let Self::Root { shards } = self { shards } else { 0 }
     }
 
-    /// Without shards it writes nothing, because 0.1.0 refuses a longer message.
+    /// Encodes the role. Writes nothing without shards, because 0.1.0 rejects a longer message.
     pub(super) fn put(self, out: &mut Vec<u8>) {
         match self {
             Self::None | Self::Unsupported => {}
@@ -96,7 +96,7 @@ impl Sharding {
         }
     }
 
-    /// Other bytes at this place are those of a later version, and are left out.
+    /// Decodes the role. Ignores an unknown tag, which belongs to a later version.
     pub(super) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let number = |reader: &mut Reader| {
             u16::try_from(reader.varint()?).ok().filter(|it| *it > 0).ok_or(DecodeError::Range)
@@ -113,8 +113,9 @@ impl Sharding {
         })
     }
 
-    /// Why this node must not go on with a handshake with `other`. The dialler checks this before
-    /// its proof: an earlier release would take the member of a shard for a node that joins.
+    /// Returns why this node must abort a handshake with `other`, if it must. The dialler checks
+    /// before sending its proof, because an older release would mistake a shard member for a
+    /// joining node.
     pub(super) fn mismatch(self, other: Self) -> Option<String> {
         let (own, other) = (self.called(), other.called());
         match (own, other) {
@@ -134,18 +135,19 @@ impl Sharding {
     }
 }
 
-/// Reads HELLO, and returns the shard that it names, or 0, and the connection from its first byte.
-/// Nothing is proved yet: the member that gets the connection does the whole handshake.
+/// Reads HELLO, and returns the shard that it names (or 0) and a stream that replays the bytes
+/// read. The peer is not authenticated yet: the member that receives the stream performs the
+/// handshake.
 ///
 /// # Errors
-/// The connection failed, or does not begin as that of a member.
+/// The connection failed, or does not start with a peer handshake.
 pub async fn named_shard(mut stream: Box<dyn Stream>) -> io::Result<(u16, Box<dyn Stream>)> {
     let mut magic = [0; PEER_MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     let said = take_message(&mut stream).await?;
     let length = u32::try_from(said.len()).map_err(io::Error::other)?;
     let read = [&magic[..], &length.to_le_bytes(), &said].concat();
-    // The root tells a dialler what is wrong with its message.
+    // Route a malformed HELLO to the root group's member, which reports the error to the dialler.
     let shard = Hello::decode(said).map_or(0, |(hello, _)| hello.info.sharding.shard());
     Ok((shard, replay(read, stream)))
 }

@@ -58,7 +58,7 @@ fn what_is_known_to_be_committed_is_not_loaded_at_all() {
     assert_eq!((tail.front(), tail.last()), (LAST - 2, LAST));
 }
 
-/// In the way raft asks: from the first entry that is not applied, some bytes at a time.
+/// Reads as raft-rs does: from the first unapplied entry, a limited number of bytes at a time.
 #[test]
 fn all_entries_come_in_order_for_applying() {
     let mut tail = tail(7);
@@ -78,7 +78,7 @@ fn all_entries_come_in_order_for_applying() {
     assert_eq!(seen, (1..=LAST).collect::<Vec<_>>());
 }
 
-/// The votes of a member in doubt depend on it.
+/// A member whose log recovery truncated needs these pending promotions to decide how it may vote.
 #[test]
 fn a_change_that_is_not_in_memory_is_known_until_it_is_applied_or_replaced() {
     let mut tail = tail(30);

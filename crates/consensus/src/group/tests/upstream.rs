@@ -78,7 +78,8 @@ fn a_late_rejection_only_makes_the_leader_send_an_acknowledged_entry_again() {
     assert_eq!((leader.commit(), follower.last()), (Index(4), leader.last()));
 }
 
-/// We depend on that defect: with the fix, the leader would never go back to these entries.
+/// Quorate relies on raft-rs defect #557: with a fix, the leader would never resend acknowledged
+/// entries that a follower has lost.
 #[test]
 fn a_follower_whose_log_was_cut_gets_acknowledged_entries_again_from_the_same_leader() {
     let (mut leader, mut follower) = pair();
@@ -120,7 +121,8 @@ fn a_member_that_still_replays_its_log_starts_no_campaign_even_if_the_leader_han
     assert_eq!(group.role(), GroupRole::Candidate);
 }
 
-/// raft-rs drops the order, and the leader would take no writes for an election timeout.
+/// raft-rs drops such a transfer request, so the leader would reject writes for an election
+/// timeout.
 #[test]
 fn a_handover_that_comes_with_the_commit_of_a_change_of_members_is_followed() {
     for (ticks, role) in
