@@ -115,13 +115,13 @@ impl std::fmt::Debug for Change {
 }
 
 /// Other members are on the network inside of the process, clients on real ports.
-struct Both {
+struct HybridNet {
     local: Host,
     name: String,
     real: Arc<dyn Net>,
 }
 
-impl Net for Both {
+impl Net for HybridNet {
     fn listen(&self, addr: &str) -> std::io::Result<Box<dyn Listener>> {
         let ours = addr.rsplit_once(':').is_some_and(|(host, _)| host == self.name);
         if ours { self.local.listen(addr) } else { self.real.listen(addr) }
@@ -506,7 +506,7 @@ impl Builder {
             let local = network.host(name.clone());
             let addr = format!("{name}:{LOCAL_PORT}");
             config.listeners.insert(0, Listen::only(addr, [Protocol::Peer]));
-            env.net = Arc::new(Both { local, name, real: env.net });
+            env.net = Arc::new(HybridNet { local, name, real: env.net });
             if let JoinMode::Join(addrs) = &mut config.node.entrance {
                 for addr in addrs.iter_mut().filter(|addr| !addr.contains(':')) {
                     addr.push_str(&format!(":{LOCAL_PORT}"));

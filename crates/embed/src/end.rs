@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 /// The reason, once there is one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ending(Arc<OnceLock<String>>);
+pub(crate) struct StopReason(Arc<OnceLock<String>>);
 
-impl Ending {
+impl StopReason {
     /// Sets the reason. Only the first one counts.
     pub(crate) fn because(&self, reason: impl Into<String>) {
         self.0.get_or_init(|| reason.into());

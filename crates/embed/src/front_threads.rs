@@ -15,9 +15,9 @@ use crate::member::Member;
 /// How often a starting node checks whether its router is ready.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-struct Routed(FrontRouter);
+struct RouterApi(FrontRouter);
 
-impl FrontApi for Routed {
+impl FrontApi for RouterApi {
     fn open(&self) -> Box<dyn Session> {
         self.0.open()
     }
@@ -63,6 +63,6 @@ pub(crate) async fn run(env: Env, member: Member, resp: Rc<quorate_resp::Server>
 
 async fn run_front(env: Env, front: Front, main_thread: MainThread) {
     let connect =
-        || -> Box<dyn FrontApi> { Box::new(Routed(FrontRouter::start(main_thread.clone()))) };
+        || -> Box<dyn FrontApi> { Box::new(RouterApi(FrontRouter::start(main_thread.clone()))) };
     first(main_thread.stopped(), front.run(env, connect)).await;
 }

@@ -147,10 +147,10 @@ pub struct Advertised {
 }
 
 /// A listener, and its place in the list.
-type Nth<'a> = Option<(usize, &'a Exposure)>;
+type IndexedListener<'a> = Option<(usize, &'a Exposure)>;
 
 /// The listeners whose addresses are told to clients and to members.
-fn told_of(exposures: &[Exposure]) -> (Nth<'_>, Nth<'_>) {
+fn told_of(exposures: &[Exposure]) -> (IndexedListener<'_>, IndexedListener<'_>) {
     let takes = |protocol: Protocol| {
         exposures.iter().enumerate().find(move |(_, exposure)| exposure.takes(protocol))
     };
@@ -177,7 +177,7 @@ impl Advertised {
             // The port belongs to the listener for clients. If there is a separate one for members,
             // that keeps its own port.
             let shared = client.map(|(at, _)| at) == peer.map(|(at, _)| at);
-            let at = |exposure: Nth<'_>, port: Option<u16>| {
+            let at = |exposure: IndexedListener<'_>, port: Option<u16>| {
                 let port = port
                     .or(exposure.map(|(_, exposure)| exposure.address.port))
                     .unwrap_or_default();

@@ -185,7 +185,7 @@ impl Api for Member {
     fn open(&self) -> Box<dyn Session> {
         match self.is_settled().then(|| self.open_session()).flatten() {
             Some(session) => session,
-            None => Box::new(Early {
+            None => Box::new(EarlySession {
                 member: self.clone(),
                 refused: 0,
                 why: Error::loading(),
@@ -295,7 +295,7 @@ impl Api for Member {
 }
 
 /// A session that was opened before it was known what serves it.
-struct Early {
+struct EarlySession {
     member: Member,
     /// How many requests from that time have an answer that was not read yet. These answers come
     /// before those of the node.
@@ -307,7 +307,7 @@ struct Early {
     session: Option<Box<dyn Session>>,
 }
 
-impl Early {
+impl EarlySession {
     /// `None` while the node loads its data.
     fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
@@ -331,7 +331,7 @@ impl Early {
     }
 }
 
-impl Session for Early {
+impl Session for EarlySession {
     fn submit(&mut self, call: Call<'_>) {
         match self.session() {
             Some(session) => session.submit(call),

@@ -16,7 +16,7 @@ use quorate_node::JoinMode;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
-use crate::end::Ending;
+use crate::end::StopReason;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
 use crate::plan::Plan;
@@ -27,7 +27,7 @@ use crate::versioned::local::Local;
 
 /// Orders to a node's thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Order {
+enum NodeControl {
     Live,
     ShutDown,
     Die,
@@ -44,12 +44,12 @@ pub struct Node {
     store: Store,
     name: String,
     addrs: Vec<String>,
-    orders: watch::Sender<Order>,
+    orders: watch::Sender<NodeControl>,
     thread: Thread<Option<End>>,
 }
 
 /// The message from the thread when the node is running.
-type Up = Result<Vec<String>, OpenError>;
+type StartResult = Result<Vec<String>, OpenError>;
 
 /// Starts to serve, unless strangers could reach the data without protection.
 async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
@@ -77,11 +77,11 @@ impl Node {
         let (requests, asked) = requests::channel();
         let random = [plan.env.rng.next_u64(), plan.env.rng.next_u64()];
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
-        let ending = Ending::default();
+        let ending = StopReason::default();
         let store = Store::new(requests, client, ending.clone(), &plan);
         let (config, join_time) = (&plan.config, plan.join_time);
-        let (orders, ordered) = watch::channel(Order::Live);
-        let (up, is_up) = oneshot::channel::<Up>();
+        let (orders, ordered) = watch::channel(NodeControl::Live);
+        let (up, is_up) = oneshot::channel::<StartResult>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
@@ -169,7 +169,7 @@ impl Node {
     /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
     /// unexpectedly.
     pub async fn shutdown(mut self) -> Result<(), crate::Error> {
-        self.orders.send_replace(Order::ShutDown);
+        self.orders.send_replace(NodeControl::ShutDown);
         match self.thread.ended().await {
             Some(Some(End::Stopped(reason))) => Err(crate::Error::stopped(reason)),
             Some(_) => Ok(()),
@@ -180,22 +180,26 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.orders.send_replace(Order::Die);
+        self.orders.send_replace(NodeControl::Die);
         self.thread.join();
     }
 }
 
 /// Runs until there is an order to stop or the node ends by itself; `None` when it was told to end
 /// at once.
-async fn live(server: &Server, mut orders: watch::Receiver<Order>, ending: &Ending) -> Option<End> {
+async fn live(
+    server: &Server,
+    mut orders: watch::Receiver<NodeControl>,
+    ending: &StopReason,
+) -> Option<End> {
     let mut later = orders.clone();
     // If the sender is gone, nobody controls the node any more, so it ends at once. An order to end
     // at once must not count as one to shut down: it may come between the two polls below, and the
     // wrong end would be reported.
     let shut_down = async move {
-        drop(later.wait_for(|order| *order == Order::ShutDown).await);
+        drop(later.wait_for(|order| *order == NodeControl::ShutDown).await);
     };
-    let mut die = pin!(orders.wait_for(|order| *order == Order::Die));
+    let mut die = pin!(orders.wait_for(|order| *order == NodeControl::Die));
     let mut running = pin!(server.run(shut_down));
     let end = poll_fn(|cx| {
         if die.as_mut().poll(cx).is_ready() {

@@ -37,26 +37,26 @@ const FILES_OF_LACKING_SHARD: usize = 3;
 
 /// A limited number of connections.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct PermitPool {
     most: Cell<usize>,
     taken: Cell<usize>,
 }
 
 /// A place for one connection, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place(Rc<Places>);
+pub(crate) struct ConnectionPermit(Rc<PermitPool>);
 
-impl Places {
+impl PermitPool {
     fn new(most: usize) -> Rc<Self> {
         Rc::new(Self { most: Cell::new(most), taken: Cell::new(0) })
     }
 
     /// `None` when there are no free places.
-    pub(crate) fn take(self: &Rc<Self>) -> Option<Place> {
+    pub(crate) fn take(self: &Rc<Self>) -> Option<ConnectionPermit> {
         let taken = self.taken.get();
         (taken < self.most.get()).then(|| {
             self.taken.set(taken + 1);
-            Place(Rc::clone(self))
+            ConnectionPermit(Rc::clone(self))
         })
     }
 
@@ -65,7 +65,7 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.0.taken.set(self.0.taken.get() - 1);
     }
@@ -75,9 +75,9 @@ impl Drop for Place {
 /// time. So a client that sends its request at once and disconnects after the answer, like a health
 /// check, is served however many others stay.
 #[derive(Debug, Default)]
-pub(crate) struct Crowd(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
+pub(crate) struct OverflowQueue(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
 
-impl Crowd {
+impl OverflowQueue {
     /// The result of `future`, unless too many newer connections come in the meantime.
     pub(crate) async fn keep<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         unless_evicted(self.enter(), future).await
@@ -112,37 +112,37 @@ async fn unless_evicted<T>(
 /// Connections that have a place, but have not finished their handshake or sent their first bytes.
 /// Anybody can open such connections, so they must not keep clients out.
 #[derive(Debug, Default)]
-pub(crate) struct Unopened {
-    by_arrival: RefCell<BTreeMap<u64, Lent>>,
+pub(crate) struct PendingHandshakes {
+    by_arrival: RefCell<BTreeMap<u64, RevocablePermit>>,
     arrivals: Cell<u64>,
 }
 
 /// A place that can be taken back.
 #[derive(Debug)]
-struct Lent {
-    place: Place,
+struct RevocablePermit {
+    place: ConnectionPermit,
     since: Mono,
     /// Dropping it closes the connection.
     _stays: oneshot::Sender<Infallible>,
 }
 
-impl Unopened {
+impl PendingHandshakes {
     /// The result of `opening` and the place, unless another connection gets the place meanwhile.
     pub(crate) async fn keep<T>(
         &self,
-        place: Place,
+        place: ConnectionPermit,
         since: Mono,
         opening: impl Future<Output = T>,
-    ) -> Option<(T, Place)> {
+    ) -> Option<(T, ConnectionPermit)> {
         let number = self.arrivals.replace(self.arrivals.get() + 1);
         let (_stays, evicted) = oneshot::channel();
-        self.by_arrival.borrow_mut().insert(number, Lent { place, since, _stays });
+        self.by_arrival.borrow_mut().insert(number, RevocablePermit { place, since, _stays });
         let output = unless_evicted(evicted, opening).await;
         output.zip(self.by_arrival.borrow_mut().remove(&number).map(|lent| lent.place))
     }
 
     /// Closes the oldest connection, if it has had its time, and returns its place.
-    fn evict(&self, now: Mono) -> Option<Place> {
+    fn evict(&self, now: Mono) -> Option<ConnectionPermit> {
         let mut all = self.by_arrival.borrow_mut();
         let oldest = all.first_entry().filter(|it| now.since(it.get().since) >= CROWDED_TIME)?;
         Some(oldest.remove().place)
@@ -162,14 +162,14 @@ pub(crate) struct Capacity {
     /// The most shards that this machine has lacked.
     lacking: Cell<usize>,
     /// The places for all connections.
-    pub(crate) all: Rc<Places>,
-    pub(crate) unopened: Unopened,
+    pub(crate) all: Rc<PermitPool>,
+    pub(crate) unopened: PendingHandshakes,
     /// More places, only for members.
-    pub(crate) members: Rc<Places>,
+    pub(crate) members: Rc<PermitPool>,
     /// Connections without a place, until they have sent their first bytes.
-    pub(crate) silent: Crowd,
+    pub(crate) silent: OverflowQueue,
     /// Connections without a place after that.
-    pub(crate) told: Crowd,
+    pub(crate) told: OverflowQueue,
     /// For the messages "A connection could not be accepted" and "connections are refused".
     pub(crate) not_accepted: Complaint,
     pub(crate) refused: Complaint,
@@ -185,18 +185,18 @@ impl Capacity {
             fewest_shards: Cell::new(None),
             clients: Cell::new(0),
             lacking: Cell::new(0),
-            all: Places::new(usize::MAX),
-            members: Places::new(MEMBER_LINKS_MAX),
-            unopened: Unopened::default(),
-            silent: Crowd::default(),
-            told: Crowd::default(),
+            all: PermitPool::new(usize::MAX),
+            members: PermitPool::new(MEMBER_LINKS_MAX),
+            unopened: PendingHandshakes::default(),
+            silent: OverflowQueue::default(),
+            told: OverflowQueue::default(),
             not_accepted: Complaint::default(),
             refused: Complaint::default(),
         })
     }
 
     /// A place for a new connection; `None` if there are too many.
-    pub(crate) fn take(&self, now: Mono) -> Option<Place> {
+    pub(crate) fn take(&self, now: Mono) -> Option<ConnectionPermit> {
         self.all.take().or_else(|| self.unopened.evict(now))
     }
 
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_place_is_free_again_when_its_connection_is_gone() {
-        let places = Places::new(2);
+        let places = PermitPool::new(2);
         let first = places.take().unwrap();
         let _second = places.take().unwrap();
         assert!(places.take().is_none());
@@ -305,7 +305,7 @@ mod tests {
 
     #[test]
     fn in_a_crowd_the_newest_are_heard() {
-        let crowd = Crowd::default();
+        let crowd = OverflowQueue::default();
         let mut waiting: Vec<_> = (0..=CROWD_MAX).map(|_| crowd.enter()).collect();
         let closed = |one: &mut oneshot::Receiver<Infallible>| {
             matches!(one.try_recv(), Err(oneshot::error::TryRecvError::Closed))

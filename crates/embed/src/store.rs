@@ -13,7 +13,7 @@ use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status}
 use tokio::sync::oneshot;
 
 use crate::delivery::Caller;
-use crate::end::Ending;
+use crate::end::StopReason;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::requests::{Request, Requests, Submission};
@@ -31,7 +31,7 @@ pub(crate) struct NodeLink {
     /// A random number from the start of the node. No other client of the cluster has it.
     client: Bytes,
     sequence: AtomicU64,
-    ending: Ending,
+    ending: StopReason,
     /// Whether nodes find each other by name, on a network inside of the process.
     by_name: bool,
 }
@@ -65,7 +65,7 @@ pub struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(requests: Requests, client: Bytes, ending: Ending, plan: &Plan) -> Self {
+    pub(crate) fn new(requests: Requests, client: Bytes, ending: StopReason, plan: &Plan) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
         let link = NodeLink { requests, client, sequence, ending, by_name };
         let options = Options {

@@ -45,7 +45,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const ATTEMPT: Duration = Duration::from_secs(1);
 
 /// The place of a node: the node may be down, but its disk stays.
-struct Place {
+struct TestNode {
     disk: MemoryDisk,
     node: Option<Node>,
 }
@@ -53,7 +53,7 @@ struct Place {
 /// An in-process test cluster whose nodes are named `n1`, `n2` and so on.
 pub struct Cluster {
     network: Network,
-    places: BTreeMap<String, Place>,
+    places: BTreeMap<String, TestNode>,
     change: Box<dyn Fn(Builder) -> Builder + Send + Sync>,
 }
 
@@ -97,7 +97,7 @@ impl Cluster {
     /// Returns an [`OpenError`] if a node fails to start or to join.
     pub async fn grow(&mut self) -> Result<String, OpenError> {
         let name = format!("n{}", self.places.len() + 1);
-        let place = Place { disk: MemoryDisk::new(), node: None };
+        let place = TestNode { disk: MemoryDisk::new(), node: None };
         self.places.insert(name.clone(), place);
         self.restart(&name).await?;
         Ok(name)
@@ -224,11 +224,11 @@ impl Cluster {
     }
 
     fn stores(&self) -> impl Iterator<Item = (&str, Store)> {
-        let up = |(name, place): (_, &Place)| Some((name, place.node.as_ref()?.store()));
+        let up = |(name, place): (_, &TestNode)| Some((name, place.node.as_ref()?.store()));
         self.places.iter().map(|(name, place)| (name.as_str(), place)).filter_map(up)
     }
 
-    fn place(&mut self, name: &str) -> &mut Place {
+    fn place(&mut self, name: &str) -> &mut TestNode {
         self.places.get_mut(name).unwrap_or_else(|| panic!("there is no node {name}"))
     }
 

@@ -15,18 +15,18 @@ use crate::Error;
 use crate::requests::{self, MembershipChange, Request};
 use crate::versioned::local::Local;
 
-type Said = Result<AdminReply, quorate_api::Error>;
+type AdminResult = Result<AdminReply, quorate_api::Error>;
 
 /// Gives prepared answers, one after the other, and counts the requests.
 #[derive(Default)]
 struct Script {
-    answers: RefCell<VecDeque<Said>>,
+    answers: RefCell<VecDeque<AdminResult>>,
     asked: RefCell<Vec<AdminRequest>>,
 }
 
 /// The result for a caller when the node gives these answers, and how often the node was asked.
 fn told(
-    answers: impl Into<VecDeque<Said>>,
+    answers: impl Into<VecDeque<AdminResult>>,
     patience: Duration,
 ) -> (Result<AdminReply, Error>, usize) {
     let script = Rc::new(Script { answers: RefCell::new(answers.into()), ..Script::default() });
@@ -67,7 +67,7 @@ fn told(
     (answer, asked.len())
 }
 
-fn not_applied() -> Said {
+fn not_applied() -> AdminResult {
     Err(quorate_api::Error::not_applied("no leader is known"))
 }
 

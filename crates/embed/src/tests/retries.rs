@@ -27,7 +27,7 @@ use quorate_http::Mounted;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::LONG;
-use crate::end::Ending;
+use crate::end::StopReason;
 use crate::requests;
 use crate::versioned::local::Local;
 use crate::{Builder, ErrorKind, Network, Store};
@@ -133,7 +133,8 @@ impl FrontEnds {
         let serving =
             requests::serve(local, Rc::clone(&node), Weak::new(), Duration::ZERO, of_store);
         env.tasks.spawn(Box::pin(serving));
-        let store = Store::new(requests, "client".into(), Ending::default(), &plan).timeout(LONG);
+        let store =
+            Store::new(requests, "client".into(), StopReason::default(), &plan).timeout(LONG);
 
         let etcd = quorate_etcd::Server::new(node, env.clone(), quorate_etcd::Options::default());
         let (mount, mut of_gateway) = crate::etcd::mount();

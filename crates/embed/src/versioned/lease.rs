@@ -66,7 +66,7 @@ impl Versioned {
             let granted = keys.execute(&LeaseGrant { ttl, id: 0 }).await?;
             let (id, ttl) = (granted.id, Duration::from_secs(granted.ttl.unsigned_abs()));
             let (sender, until) = watch::channel(sent + ttl);
-            let keeper = Keeper { local: local.clone(), store: keys.store.clone(), id, ttl };
+            let keeper = LeaseRenewer { local: local.clone(), store: keys.store.clone(), id, ttl };
             local.spawn(Box::pin(keeper.run(sender)));
             Ok(Lease { keys, id, clock, until })
         })
@@ -121,14 +121,14 @@ impl Lease {
     }
 }
 
-struct Keeper {
+struct LeaseRenewer {
     local: Local,
     store: Store,
     id: i64,
     ttl: Duration,
 }
 
-impl Keeper {
+impl LeaseRenewer {
     /// Renews the lease until it may have ended or nobody holds it, and then revokes it.
     async fn run(self, until: watch::Sender<Mono>) {
         let expiry = async {
