@@ -23,7 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use file::RotatingFile;
 use queue::Queue;
 
-/// The pause after a write. It limits the fsyncs, which share a device with those of the Raft log.
+/// The pause between writes. It limits fsyncs, which compete with the Raft log for the device.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a write has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ struct Log {
     settings: AuditLog,
     node: String,
     clock: Arc<dyn Clock>,
-    /// Never locked during I/O.
+    /// The lines that wait to be written. This mutex is never held during I/O.
     queue: Mutex<Queue>,
     has_lines: Notify,
     file: Mutex<RotatingFile>,
@@ -100,7 +100,7 @@ impl Log {
         Ok(Self { settings, node, clock, queue, has_lines, file, failing })
     }
 
-    /// Writes all lines that wait, and blocks meanwhile. False if that must be tried again.
+    /// Writes all queued lines with blocking I/O. Returns false if the write must be retried.
     fn flush(&self) -> bool {
         let Err(error) = self.try_flush() else { return true };
         locked(&self.queue).stats.errors += 1;
@@ -113,7 +113,7 @@ impl Log {
 
     fn try_flush(&self) -> io::Result<()> {
         let mut file = locked(&self.file);
-        // Order matters: new lines stay in the queue, which has a limit, until the file works.
+        // Finish the previous batch first, so that new lines stay in the bounded queue on failure.
         let written = file.finish()?;
         let mut queue = locked(&self.queue);
         queue.stats.written += written;
@@ -150,7 +150,7 @@ impl Sink for Log {
 }
 
 impl Drop for Log {
-    /// The node has ended, so nobody is kept waiting by the last write.
+    /// Writes the remaining lines. The node has stopped, so blocking here delays no client.
     fn drop(&mut self) {
         self.flush();
     }
@@ -160,7 +160,7 @@ async fn keep_writing(log: Arc<Log>, lane: Box<dyn Lane>) {
     loop {
         log.has_lines.notified().await;
         let ((done, outcome), writing) = (oneshot::channel(), Arc::clone(&log));
-        // Nobody listens any more if the node has ended meanwhile.
+        // Ignore a send error, which means that the node has stopped in the meantime.
         lane.submit(Box::new(move || done.send(writing.flush()).unwrap_or_default()));
         if outcome.await == Ok(true) {
             log.clock.sleep(WRITE_PAUSE).await;

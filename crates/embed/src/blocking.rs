@@ -42,7 +42,7 @@ pub fn run<F: Future>(future: F) -> F::Output {
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,
-            // If it was already woken, this returns at once.
+            // If the waker has already unparked this thread, `park` returns immediately.
             Poll::Pending => thread::park(),
         }
     }
@@ -117,7 +117,7 @@ impl Subscription {
     }
 }
 
-/// One blocking method per call of the async handle.
+/// Generates a blocking wrapper for each listed method of the async `Store`.
 macro_rules! calls {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $output:ty;)*) => {
         impl Store {

@@ -52,14 +52,14 @@ impl Engine {
 
 const CACHE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// The port that a node has on a [`Network`]. There, every node has a host of its own.
+/// The port of every node on a [`Network`]. Each node has its own host name there.
 pub(crate) const LOCAL_PORT: u16 = 7400;
-/// How long a new node may take to become a voting member.
+/// The default time limit for a new node to finish joining the cluster.
 const JOIN_TIME: Duration = Duration::from_secs(60);
-/// When the log is in memory, too, it is cut when it has this size.
+/// With an in-memory disk, the Raft log size at which the node snapshots and compacts the log.
 const MEMORY_LOG_BYTES: u64 = 16 * 1024 * 1024;
-/// How long a node keeps a command that it can't send on. Short, because handles try again by
-/// themselves.
+/// How long a command waits for a leader before the node rejects it. The wait is short because
+/// `Store` handles retry automatically.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Configures and starts an embedded node, which is a cluster member that runs inside your
@@ -104,7 +104,7 @@ pub struct Builder {
     changes: Vec<Change>,
 }
 
-/// The changes that [`Builder::configure`] makes at the end.
+/// A closure passed to [`Builder::configure`], which runs after all other settings are applied.
 #[derive(Clone)]
 struct Change(Arc<dyn Fn(&mut ServerConfig) + Send + Sync>);
 
@@ -114,7 +114,7 @@ impl std::fmt::Debug for Change {
     }
 }
 
-/// Other members are on the network inside of the process, clients on real ports.
+/// A network that reaches other members in-process, and listens for clients on real sockets.
 struct HybridNet {
     local: Host,
     name: String,
@@ -131,7 +131,7 @@ impl Net for HybridNet {
         self.real.listen_unix(path, mode)
     }
 
-    /// A node connects only to other members.
+    /// Uses the in-process network, because a node opens connections only to other members.
     fn connect(&self, addr: &str) -> Connecting {
         self.local.connect(addr)
     }
@@ -548,8 +548,8 @@ impl Builder {
         })
     }
 
-    /// The settings, after the changes of [`Builder::configure`], and the memory that is used as a
-    /// disk.
+    /// Returns the server configuration with the [`Builder::configure`] closures applied, and the
+    /// in-memory disk if the node uses one.
     pub(crate) fn settings(&self) -> Result<(ServerConfig, Option<MemoryDisk>), OpenError> {
         let (mut config, disk) = (self.config.clone(), self.disk.clone());
         if let Engine::Disk { cache_bytes } = self.engine {
@@ -563,7 +563,7 @@ impl Builder {
             let given = guard::Setting { place: "advertise", text };
             let advertised = Advertised::of(&exposures(&config)?, Some(&given), None);
             let Advertised { client, peer } = advertised.map_err(invalid)?;
-            // On a network inside of the process, members find the node by its name.
+            // On an in-process network, other members address this node by its name instead.
             if self.network.is_none() {
                 config.node.peer_addr = peer;
             }
@@ -575,7 +575,7 @@ impl Builder {
         for Change(change) in &self.changes {
             change(&mut config);
         }
-        // Clients at a port do not try again by themselves.
+        // Network clients do not retry automatically, so restore the default wait for a leader.
         if config.node.patience == brief && !config.listeners.is_empty() {
             config.node.patience = usual;
         }
@@ -601,7 +601,7 @@ fn exposures(config: &ServerConfig) -> Result<Vec<Exposure>, OpenError> {
     exposures.collect::<Result<_, _>>().map_err(invalid)
 }
 
-/// Checks that one can connect to the addresses of this node and of the nodes that it looks for.
+/// Checks that the advertised addresses and the join addresses are valid connection targets.
 fn check_reachable(
     config: &ServerConfig,
     exposures: &[Exposure],
@@ -611,7 +611,7 @@ fn check_reachable(
     let advertised = Advertised { client: node.client_addr.clone(), peer: node.peer_addr.clone() };
     let mut exposures = exposures.to_vec();
     if by_name {
-        // Members use the network inside of the process.
+        // Members connect over the in-process network, so check only the client address.
         exposures
             .iter_mut()
             .for_each(|exposure| exposure.protocols.retain(|it| *it != Protocol::Peer));

@@ -8,7 +8,7 @@ use quorate_resp::Setting;
 
 use crate::member::Member;
 
-/// The setting for `member`, which starts with `config`. It is in milliseconds.
+/// Returns the `busy-reply-threshold` setting, in milliseconds, initialized from `config`.
 pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
     let (member, shown) = (member.clone(), config.busy_reply_threshold.as_millis().to_string());
     Setting::changeable("busy-reply-threshold", shown, move |text| {

@@ -15,8 +15,8 @@ use crate::error::Error;
 use crate::requests::Request;
 use crate::store::Store;
 
-/// How many messages may be between the two threads. More wait in the node, which limits them for
-/// slow subscribers.
+/// The capacity of the channel from the node's thread to a `Subscription`. Further messages wait in
+/// the node, which limits the backlog of a slow subscriber.
 const ON_THE_WAY_MAX: usize = 64;
 
 /// A pub/sub message received by a [`Subscription`].
@@ -136,7 +136,7 @@ impl Subscription {
     }
 }
 
-/// Subscribes to all of `topics` or to none, some in each turn of the node's loop.
+/// Subscribes to all `topics`, or to none on failure. Yields between batches if the node is busy.
 pub(crate) async fn subscribe(
     env: &Env,
     channels: &dyn Channels,
@@ -158,7 +158,7 @@ pub(crate) async fn subscribe(
     Ok(subscriber)
 }
 
-/// Passes messages on until the subscription is dropped or ended.
+/// Forwards messages to a `Subscription` until it is dropped or the node cancels it.
 pub(crate) async fn relay(
     mut subscriber: Box<dyn Subscriber>,
     messages: mpsc::Sender<Result<Message, Error>>,
@@ -184,7 +184,7 @@ pub(crate) async fn relay(
         let reason = "the node cancelled the subscription because too many messages were \
                       unread; subscribe again and read messages faster"
             .into();
-        // If the subscriber has gone, it needs no reason.
+        // Ignore a send error, which means that the application has dropped the subscription.
         drop(messages.send(Err(Error::Overloaded { reason })).await);
     }
 }

@@ -24,7 +24,7 @@ impl Receipt {
 pub(crate) struct Caller {
     pop: Option<Pop>,
     has_received: watch::Receiver<bool>,
-    /// Notified when the node stops making the caller wait for the outcome of its command.
+    /// Notified when the node gives up on confirming the command's outcome, which fails the call.
     pub(crate) timed_out: Notify,
 }
 
@@ -35,8 +35,9 @@ impl Caller {
         (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), Receipt(receipt))
     }
 
-    /// Returns the elements of `reply`, or of the command that is outstanding in `session`, unless
-    /// the caller confirms that it has received them.
+    /// Pushes popped elements back to their key unless the caller confirms that it received
+    /// `reply`. If there is no reply yet, does the same for the command that is outstanding in
+    /// `session`.
     pub(crate) async fn settle(&self, env: &Env, session: &mut dyn Session, reply: Option<Reply>) {
         let Some(pop) = self.pop.clone() else { return };
         let mut undelivered = Undelivered::default();

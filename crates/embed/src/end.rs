@@ -3,17 +3,17 @@
 
 use std::sync::{Arc, OnceLock};
 
-/// The reason, once there is one.
+/// A shared cell that holds the reason why the node stopped. Empty while the node runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StopReason(Arc<OnceLock<String>>);
 
 impl StopReason {
-    /// Sets the reason. Only the first one counts.
+    /// Records why the node stopped. Later calls have no effect.
     pub(crate) fn because(&self, reason: impl Into<String>) {
         self.0.get_or_init(|| reason.into());
     }
 
-    /// The reason.
+    /// Returns the recorded reason, or a generic message if none was recorded.
     pub(crate) fn reason(&self) -> String {
         self.0.get().cloned().unwrap_or_else(|| "this node has stopped".to_owned())
     }

@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 
 use crate::listen::Fronts;
 
-/// Requests to the gateway that wait for their task; further ones wait in their connections.
+/// The capacity of the JSON gateway's request queue. HTTP connections wait while it is full.
 const REQUESTS_MAX: usize = 1024;
 
-/// etcd's front-end. It is on the ports of HTTP, and has the same users and the same end.
+/// Creates the etcd server, which shares the HTTP server's listeners, users and shutdown signal.
 pub(crate) fn server(
     api: Rc<dyn Api>,
     env: &Env,
@@ -42,13 +42,13 @@ pub(crate) fn server(
     Server::new(api, env.clone(), options)
 }
 
-/// The gateway's paths in the HTTP server, and where the requests for them arrive.
+/// Returns the HTTP mount for the JSON gateway's paths, and the receiver of the mount's requests.
 pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
     let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
     (Mount { takes: gateway::takes, is_open_ended: gateway::is_open_ended, requests }, arriving)
 }
 
-/// Serves the requests to the gateway.
+/// Returns a task that serves each request to the etcd JSON gateway in a separate task.
 pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts: &Fronts) -> Task {
     let (tasks, etcd) = (Arc::clone(&env.tasks), Rc::clone(&fronts.etcd));
     let pacer = Rc::clone(&fronts.pacer);

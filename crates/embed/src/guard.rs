@@ -146,10 +146,10 @@ pub struct Advertised {
     pub peer: String,
 }
 
-/// A listener, and its place in the list.
+/// A listener and its index in the list of listeners, or `None` if no listener matches.
 type IndexedListener<'a> = Option<(usize, &'a Exposure)>;
 
-/// The listeners whose addresses are told to clients and to members.
+/// Returns the listeners whose addresses the node advertises to clients and to members.
 fn told_of(exposures: &[Exposure]) -> (IndexedListener<'_>, IndexedListener<'_>) {
     let takes = |protocol: Protocol| {
         exposures.iter().enumerate().find(move |(_, exposure)| exposure.takes(protocol))
@@ -174,8 +174,8 @@ impl Advertised {
         if let Some(given) = advertise {
             let refused = |advice: String| given.refused(&advice);
             let (host, port) = address::split(given.text).map_err(refused)?;
-            // The port belongs to the listener for clients. If there is a separate one for members,
-            // that keeps its own port.
+            // The port in `advertise` applies to the client listener. A separate listener for
+            // members is advertised with its own port.
             let shared = client.map(|(at, _)| at) == peer.map(|(at, _)| at);
             let at = |exposure: IndexedListener<'_>, port: Option<u16>| {
                 let port = port

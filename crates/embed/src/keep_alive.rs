@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use quorate_resp::Setting;
 
-/// The same as in Redis.
+/// The default idle time before keepalive probes start, which is the same as in Redis.
 const IDLE_SECONDS: u64 = 300;
 /// The largest value that Linux accepts.
 const IDLE_SECONDS_MAX: u64 = 32_767;
 
-/// The setting for new connections; `CONFIG SET tcp-keepalive` changes it.
+/// The TCP keepalive time for new connections. `CONFIG SET tcp-keepalive` changes it.
 #[derive(Clone, Debug)]
 pub(crate) struct KeepAlive {
-    /// 0: clients are never checked.
+    /// The idle time before the first probe. 0 disables keepalive probes.
     idle_seconds: Rc<Cell<u64>>,
 }
 
@@ -29,12 +29,12 @@ impl Default for KeepAlive {
 }
 
 impl KeepAlive {
-    /// The value for [`quorate_env::Stream::keep_alive`].
+    /// Returns the idle time for [`quorate_env::Stream::keep_alive`], or `None` if disabled.
     pub(crate) fn idle(&self) -> Option<Duration> {
         Some(self.idle_seconds.get()).filter(|seconds| *seconds > 0).map(Duration::from_secs)
     }
 
-    /// The setting for CONFIG.
+    /// Returns the `tcp-keepalive` setting for `CONFIG GET` and `CONFIG SET`.
     pub(crate) fn setting(&self) -> Setting {
         let idle_seconds = Rc::clone(&self.idle_seconds);
         let change = move |text: &str| {

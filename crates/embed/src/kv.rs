@@ -121,7 +121,7 @@ impl Put {
     }
 }
 
-/// A time to live in milliseconds; it can't be zero.
+/// Converts a TTL to whole milliseconds. Fails if the TTL is shorter than one millisecond.
 pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
     let ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     if ms == 0 { Err(Error::invalid("the TTL must be at least 1 ms")) } else { Ok(ms) }
@@ -136,8 +136,8 @@ fn condition(expected: Option<&Expected>) -> String {
     }
 }
 
-/// The error for a reply that its command can't have. Then the versions of this library and of the
-/// cluster do not match.
+/// Returns the error for a reply whose type does not fit the command, which indicates a version
+/// mismatch between this library and the cluster.
 pub(crate) fn odd(reply: &Reply) -> Error {
     Error::unknown(format!("unexpected reply from the cluster: {reply:?}"))
 }
@@ -153,7 +153,7 @@ fn revision(reply: &Reply) -> Result<Revision, Error> {
     u64::try_from(number(reply)?).map(Revision).map_err(|_| odd(reply))
 }
 
-/// Whether the write was done, and the key's revision.
+/// Decodes the reply to a conditional write: a success flag, followed by the key's revision.
 fn swap(reply: &Reply) -> Result<Swap, Error> {
     let Reply::Array(parts) = reply else { return Err(odd(reply)) };
     let [done, current] = parts.as_slice() else { return Err(odd(reply)) };
@@ -310,10 +310,9 @@ impl Store {
         swap(&self.call(OwnedArgs::new(parts)).await?)
     }
 
-    /// Does the write if the key has the value `wanted`. All of it is in one transaction, which
-    /// does not depend on the present data. If it read the value first and then sent a request with
-    /// the result, a repeated call could send a different request, and its name would no longer
-    /// match.
+    /// Executes `put` if the key's value is `wanted`, using one transaction that does not depend on
+    /// the current data. If this method read the value first and built the write from the result, a
+    /// repeated call could send a different request under the same idempotency key.
     async fn put_over(&self, put: &Put, wanted: &[u8], ttl: Option<u64>) -> Result<Swap, Error> {
         if put.value.len() + wanted.len() > COMMAND_BYTES_MAX {
             let text = "the new and the expected value together exceed the command size limit; \

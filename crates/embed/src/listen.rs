@@ -51,38 +51,40 @@ impl Listen {
     }
 }
 
-/// The servers of all protocols.
+/// The protocol servers (front-ends), and the state that their connections share.
 #[derive(Clone)]
 pub(crate) struct Fronts {
     pub(crate) member: Member,
     pub(crate) resp: Rc<quorate_resp::Server>,
     pub(crate) http: Arc<quorate_http::Server>,
     pub(crate) etcd: Rc<quorate_etcd::Server>,
-    /// The number of open HTTP connections, those of gRPC included.
+    /// The number of open HTTP connections, including gRPC connections.
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
     pub(crate) capacity: Rc<Capacity>,
     pub(crate) pacer: Rc<Pacer>,
     pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
-    /// True on the port that has only health checks and metrics.
+    /// True for the listener that serves only health checks and metrics.
     pub(crate) is_for_probes: bool,
 }
 
-/// The pause after a connection could not be accepted (too many open files), so that the loop does
-/// not use a whole processor.
+/// The pause after a failed accept, for example because no file descriptor is free. Without the
+/// pause, the accept loop would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// A new connection that sends nothing for this long is closed; one that has sent something stays.
+/// How long a new connection may take to complete its handshake and send its first bytes.
 const FIRST_BYTES_TIME: Duration = Duration::from_secs(60);
-/// Most nodes start faster than this, so their first clients never see an error. Health checks give
-/// up after a second.
+/// How long a new client connection waits for the node to load its data. Most nodes load faster, so
+/// their first clients see no error. The wait is short because health checks time out after 1 s.
 const START_TIME: Duration = Duration::from_millis(300);
-/// The same for other members, which wait this long for an answer.
+/// How long a connection from another member waits for the node to load its data. The other member
+/// waits equally long for a response.
 const MEMBER_TIME: Duration = Duration::from_secs(3);
-/// The time for telling a client that there are too many connections, or whether the node is ready.
+/// The time limit for a connection that only gets a rejection, a health check response or the
+/// response to a forwarded HTTP request.
 const GOODBYE_TIME: Duration = Duration::from_secs(10);
 
-/// Accepts connections for ever.
+/// Accepts connections indefinitely, and spawns a task for each connection.
 pub(crate) async fn accept(
     env: Env,
     listen: Listen,
@@ -117,8 +119,7 @@ pub(crate) async fn accept(
 async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
     let pacer = Rc::clone(&fronts.pacer);
     let Some(place) = fronts.capacity.take(env.clock.now()) else {
-        // In an allocation of its own: few connections need it, and otherwise each would have
-        // memory for it.
+        // Box this rarely needed future, so that it does not enlarge every connection's task.
         return Box::pin(turn_away(env, listen, stream, fronts)).await;
     };
     let opened = {
@@ -168,7 +169,7 @@ async fn serve_probe(fronts: Fronts, stream: Box<dyn Stream>) {
     quorate_http::serve_probe(fronts.http, stream, fronts.member.is_loading()).await;
 }
 
-/// Serves the Redis connections over which HTTP requests run their commands.
+/// Serves the in-process Redis connections (pipes) on which HTTP requests execute their commands.
 pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &Fronts) -> Task {
     let (tasks, resp) = (Arc::clone(&env.tasks), Rc::clone(&fronts.resp));
     let pacer = Rc::clone(&fronts.pacer);
@@ -181,20 +182,20 @@ pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &
     })
 }
 
-/// Opens the connections over which HTTP requests go to other members.
+/// Opens connections to other members when the HTTP server needs to forward a request.
 pub(crate) fn dial_members(env: &Env, fronts: &Fronts) -> Task {
     let (tasks, member) = (Arc::clone(&env.tasks), fronts.member.clone());
     let mut dials = fronts.http.dials();
     Box::pin(async move {
         while let Some((name, asker)) = dials.recv().await {
-            // A node that loads its data takes no such requests.
+            // The node does not forward requests while it is loading its data.
             let Some(node) = member.node().cloned() else { continue };
             tasks.spawn(Box::pin(async move { drop(asker.send(node.relay_to(&name).await)) }));
         }
     })
 }
 
-/// Brings the denials of HTTP requests into ACL LOG.
+/// Copies the HTTP server's permission denials into the Redis server's `ACL LOG`.
 pub(crate) fn note_denials(fronts: &Fronts) -> Task {
     let (resp, mut denials) = (Rc::clone(&fronts.resp), fronts.http.denials());
     Box::pin(async move {
@@ -204,9 +205,10 @@ pub(crate) fn note_denials(fronts: &Fronts) -> Task {
     })
 }
 
-/// Completes the handshake of a connection, and finds its protocol.
+/// Completes a connection's TLS handshake, if any, and detects the connection's protocol.
 async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Option<Detected> {
-    // Order matters: the front-ends ask for the client's certificate before they read.
+    // Complete the handshake here, because the protocol servers query the client's certificate
+    // before their first read.
     if let Err(error) = poll_fn(|cx| stream.poll_handshake(cx)).await {
         if error.kind() == io::ErrorKind::InvalidData {
             audit.note(Outcome::Failed, || {
@@ -217,7 +219,7 @@ async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Op
         return None;
     }
     match listen.protocols.as_slice() {
-        // These two limit the time of a silent stranger themselves.
+        // The Redis and peer servers time out idle unauthenticated connections themselves.
         [only @ (Protocol::Resp | Protocol::Peer)] => {
             Some(Detected { protocol: *only, is_http2: false, stream })
         }
@@ -225,7 +227,8 @@ async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Op
     }
 }
 
-/// Returns the connection if a member passes an HTTP request on over it.
+/// Serves a connection from another member. If the member opened the connection to forward an HTTP
+/// request, returns the connection for the caller to serve.
 async fn serve_peer(
     env: &Env,
     member: &Member,
@@ -238,7 +241,7 @@ async fn serve_peer(
     }
 }
 
-/// The node, if it has loaded its data within `time`.
+/// Waits up to `time` for the node to load its data. Returns `None` if the node is still loading.
 async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Option<&'a Node> {
     if member.node().is_none() {
         timeout(env, time, member.started()).await;
@@ -246,8 +249,8 @@ async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Optio
     member.node()
 }
 
-/// Handles a connection when there are too many: members are accepted, health checks are answered,
-/// and all others get an error.
+/// Handles a connection above the limit. Members use reserved permits, health checks are served,
+/// gRPC clients are disconnected, and all other clients receive an error.
 async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
     let capacity = &fronts.capacity;
     if let Some(times) = capacity.refused.due(env.clock.now()) {
@@ -265,13 +268,13 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
     };
     if protocol == Protocol::Peer {
         if let Some(_place) = capacity.members.take() {
-            // These places are for Raft, so a request that is passed on is not answered.
+            // These permits are reserved for Raft traffic, so drop a forwarded HTTP request.
             drop(serve_peer(&env, &fronts.member, stream).await);
         }
         return;
     }
-    // gRPC's clients send calls to every node that has answered their handshake, and repeat no
-    // write. Without an answer they use the other nodes.
+    // Close without a response, so that the gRPC client uses other nodes. The client sends calls to
+    // every node that completes the HTTP/2 handshake, and does not retry a failed write.
     if is_http2 {
         return;
     }
@@ -282,12 +285,12 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
     } else {
         Box::pin(quorate_resp::turn_away(fronts.resp, stream))
     };
-    // After its answer, a client may keep the connection open for a while.
+    // The client may keep the connection open after the response, so let newer ones evict it.
     capacity.told.keep(timeout(&env, GOODBYE_TIME, told)).await;
 }
 
-/// Waits for the first bytes of a connection. `None` if it was closed, or uses a protocol that this
-/// port does not accept.
+/// Detects a connection's protocol from its first bytes. Returns `None` if the connection was
+/// closed, or if the listener does not accept the protocol.
 async fn first_bytes(listen: &Listen, stream: Box<dyn Stream>) -> Option<Detected> {
     let only = if let [only] = listen.protocols.as_slice() { Some(*only) } else { None };
     let detected = detect(stream, only).await.ok()?;

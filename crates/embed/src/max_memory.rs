@@ -9,10 +9,10 @@ use quorate_resp::Setting;
 
 use crate::member::Member;
 
-/// No limit; Redis writes this as 0.
+/// The value that means no memory limit. `CONFIG` represents it as 0, like Redis.
 const NONE: u64 = u64::MAX;
 
-/// The setting for `member`, which starts with `config`.
+/// Returns the `maxmemory` setting, initialized from `config`.
 pub(crate) fn setting(member: &Member, config: &Config) -> Setting {
     let member = member.clone();
     let on_disk = config.keeps_on_disk();

@@ -32,41 +32,42 @@ use tokio::sync::watch;
 
 use crate::listen::Fronts;
 
-/// The node, once it exists.
+/// The `Api` that the protocol servers use. It forwards requests to the node or the shard router,
+/// and rejects them while the node is loading its data.
 #[derive(Clone)]
 pub(crate) struct Member(Rc<State>);
 
 struct State {
     env: Env,
     node: OnceCell<Node>,
-    /// The sessions of a node that may get shards.
+    /// Opens sessions that a router can take over. Set only if the node supports sharding.
     clients: OnceCell<Clients>,
     may_get_shards: bool,
-    /// True once it is known whether there are shards.
+    /// True once the node knows whether its cluster is sharded.
     is_settled: Cell<bool>,
-    /// The machine and its router, once there are.
+    /// The handle to this node's Raft members, and the shard router. Set once the node is sharded.
     routed: OnceCell<(Machine, Rc<dyn Api>)>,
-    /// The limit for a router that starts later.
+    /// The limit on keys tracked for client-side caching, saved for a router that starts later.
     tracked_keys_max: Cell<usize>,
     is_there: watch::Sender<bool>,
-    /// What is known about the node before that.
+    /// The status to report while the node is loading its data.
     early: Status,
     version: &'static str,
-    /// Adds the figures of the protocol servers.
+    /// A callback that adds the protocol servers' metrics to the node's metrics.
     front_ends: OnceCell<Box<Describe>>,
 }
 
 type Describe = dyn Fn(&mut Figures);
 
 impl Member {
-    /// The member that will start with `config`.
+    /// Creates the `Member` for a node that will start with `config` but has not loaded its data.
     pub(crate) fn new(env: &Env, config: &Config) -> Self {
         let early = Status {
             id: config.id.clone(),
             addr: config.client_addr.clone(),
             role: Role::Waiting,
             loading: true,
-            // The stored default is not loaded yet.
+            // The cluster's stored default is not loaded yet, so use the configured values.
             is_always_primary: config.always_primary
                 || (config.inherits_always_primary && config.initial_always_primary),
             engine: config.cellar.kind().name(),
@@ -88,7 +89,7 @@ impl Member {
         }))
     }
 
-    /// The node has loaded its data.
+    /// Attaches `node`, which has loaded its data, and wakes the tasks that wait for the node.
     pub(crate) fn starts(&self, node: Node) {
         if self.0.may_get_shards {
             self.0.clients.get_or_init(|| Clients::new(&self.0.env, node.clone()));
@@ -98,7 +99,8 @@ impl Member {
         self.0.is_there.send_replace(true);
     }
 
-    /// Its figures will include those of these servers. They are held weakly, since they hold it.
+    /// Includes the metrics of the protocol servers in this member's metrics. The references to the
+    /// servers are weak, because the servers hold this member.
     pub(crate) fn count_in(&self, fronts: &Fronts) {
         let (resp, http) = (Rc::downgrade(&fronts.resp), Arc::downgrade(&fronts.http));
         let etcd = Rc::downgrade(&fronts.etcd);
@@ -110,7 +112,7 @@ impl Member {
         assert!(self.0.front_ends.set(Box::new(describe)).is_ok(), "a member has one of each");
     }
 
-    /// `None` while the node loads its data.
+    /// Returns the node, or `None` while the node is loading its data.
     pub(crate) fn node(&self) -> Option<&Node> {
         self.0.node.get()
     }
@@ -120,13 +122,14 @@ impl Member {
         self.0.clients.get()
     }
 
-    /// False until it is known whether there are shards.
+    /// Returns true once the node knows whether its cluster is sharded.
     #[inline]
     fn is_settled(&self) -> bool {
         self.0.is_settled.get() || self.settle()
     }
 
-    /// Starts the machine and its router if the node has shards by now.
+    /// Starts the shard members and the router if the node is sharded and they are not running yet.
+    /// Returns false if the node does not know yet whether its cluster is sharded.
     #[cold]
     fn settle(&self) -> bool {
         let Some((node, shards)) = self.node().and_then(|it| Some((it, it.shards()?))) else {
@@ -144,25 +147,25 @@ impl Member {
         true
     }
 
-    /// The router, or else the node.
+    /// Returns the router if one is running, otherwise the node, or `None` during loading.
     #[inline]
     fn api(&self) -> Option<&dyn Api> {
         let routed = self.is_settled().then(|| self.0.routed.get()).flatten();
         routed.map(|(_, router)| &**router).or_else(|| self.node().map(|node| node as _))
     }
 
-    /// `None` while the node loads its data.
+    /// Opens a session, or returns `None` while the node is loading its data.
     fn open_session(&self) -> Option<Box<dyn Session>> {
         self.0.clients.get().map(Clients::open).or_else(|| self.node().map(Api::open))
     }
 
-    /// The members of this process, if it has shards.
+    /// Returns the handle to this node's Raft members, or `None` if the node is not sharded.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.settle();
         self.0.routed.get().map(|(machine, _)| machine)
     }
 
-    /// Resolves when this process has shards, or its first split has begun. That may be never.
+    /// Waits, possibly forever, until the cluster is sharded or its first split has begun.
     pub(crate) async fn with_shards(&self) -> &Machine {
         self.started().await;
         if let Some(node) = self.node() {
@@ -174,7 +177,7 @@ impl Member {
         }
     }
 
-    /// Resolves when the node exists.
+    /// Waits until the node has loaded its data.
     pub(crate) async fn started(&self) {
         // The sender lives as long as `self`, so this can't fail.
         drop(self.0.is_there.subscribe().wait_for(|is_there| *is_there).await);
@@ -294,11 +297,12 @@ impl Api for Member {
     }
 }
 
-/// A session that was opened before it was known what serves it.
+/// A session opened before the node has loaded its data or knows whether its cluster is sharded.
+/// The session rejects requests until then, and afterwards forwards them to an inner session.
 struct EarlySession {
     member: Member,
-    /// How many requests from that time have an answer that was not read yet. These answers come
-    /// before those of the node.
+    /// The number of rejected requests whose errors the caller has not polled yet. These errors are
+    /// returned before any reply from the inner session.
     refused: usize,
     why: Error,
     consistency: Option<Consistency>,
@@ -308,7 +312,7 @@ struct EarlySession {
 }
 
 impl EarlySession {
-    /// `None` while the node loads its data.
+    /// Returns the inner session, opening it if necessary, or `None` while the node is loading.
     fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
             let session = self.session.insert(self.member.open_session()?);
@@ -319,7 +323,8 @@ impl EarlySession {
         self.session.as_mut()
     }
 
-    /// `None` while no request may be served: the root of a cluster with shards must get no key.
+    /// Returns the inner session, or `None` until the node knows whether its cluster is sharded.
+    /// Requests could otherwise write keys to the root (metadata) group of a sharded cluster.
     fn session(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.member.is_settled() {
             return self.opened();
@@ -351,7 +356,7 @@ impl Session for EarlySession {
             self.refused -= 1;
             return Poll::Ready(Err(self.why.clone()));
         }
-        // Without a session, no request was sent that could be answered later.
+        // Without an inner session, no request is outstanding, so no waker needs registering.
         self.session.as_mut().map_or(Poll::Pending, |session| session.poll_answer(cx))
     }
 

@@ -14,8 +14,8 @@ fn find<'a>(status: &'a Status, name: &str) -> Option<&'a MemberStatus> {
     status.members.iter().find(|member| member.id == name)
 }
 
-/// True when this node knows that `name` has a vote and is not replacing another member any more,
-/// or that it is a spare.
+/// Returns a condition that holds when this node sees `name` as a spare, or as a voter that is not
+/// in the middle of replacing another member.
 fn votes(name: &str) -> Condition {
     let name = name.to_owned();
     Box::new(move |status| {
@@ -108,7 +108,7 @@ impl Store {
     /// [`Store::timeout`]. See [`Error`] for other failures.
     pub async fn replace_member(&self, old: &str, new: &str, addr: &str) -> Result<(), Error> {
         let (leaves, comes) = (old.to_owned(), votes(new));
-        // Under the same name, only the number tells the new member from the old one.
+        // If both members have the same name, only the numeric node ID distinguishes them.
         let number = find(&self.status().await?, old).map(|member| member.node);
         let done = move |status: &Status| match find(status, &leaves) {
             None => comes(status),

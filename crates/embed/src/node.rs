@@ -25,7 +25,7 @@ use crate::server::{End, Server};
 use crate::store::Store;
 use crate::versioned::local::Local;
 
-/// Orders to a node's thread.
+/// Tells the node's thread to keep running, to shut down gracefully, or to stop immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum NodeControl {
     Live,
@@ -48,10 +48,10 @@ pub struct Node {
     thread: Thread<Option<End>>,
 }
 
-/// The message from the thread when the node is running.
+/// The startup result that the node's thread reports: the listen addresses, or an error.
 type StartResult = Result<Vec<String>, OpenError>;
 
-/// Starts to serve, unless strangers could reach the data without protection.
+/// Starts the server. Fails if a listener would expose the data without authentication.
 async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
     let Plan { env, mut config, tls, members, audit, exposures, guards, .. } = plan;
     let allowed = exposures.iter().try_for_each(|exposure| exposure.check(guards, &Words::BUILDER));
@@ -101,7 +101,7 @@ impl Node {
             live(&server, ordered, &ending).await
         };
         let thread = thread(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
-        // If the caller stops waiting, this value is dropped, and the node ends.
+        // If the caller drops this future, `node` is dropped too, which stops the thread.
         let mut node = Self { store, name, addrs: Vec::new(), orders, thread };
         let gone = || {
             OpenError::Thread(std::io::Error::other(
@@ -113,14 +113,14 @@ impl Node {
         Ok(node)
     }
 
-    /// Waits until a new node has its role in the cluster.
+    /// Waits up to `limit` until the node has bootstrapped or joined its cluster.
     async fn enter(&self, entrance: JoinMode, limit: Duration) -> Result<(), OpenError> {
         let wanted: fn(&Status) -> bool = match entrance {
             JoinMode::Wait => return Ok(()),
             JoinMode::Bootstrap => is_in,
             JoinMode::Join(_) | JoinMode::Expect(_) => is_settled,
         };
-        // Waiting does not help if somebody must correct a setting first.
+        // Stop waiting if the cluster refuses the node, because the operator must fix a setting.
         let ends = move |status: &Status| wanted(status) || status.is_refused;
         let reason = match self.store.timeout(limit).wait_until(ends).await {
             Ok(status) if wanted(&status) => return Ok(()),
@@ -128,7 +128,7 @@ impl Node {
                 let reason = status.waits_for.unwrap_or_default();
                 return Err(OpenError::Refused { reason });
             }
-            // The node ends when its name was used before, or when its disk fails.
+            // The node stops if another member has used its name before, or if its disk fails.
             Err(error) if error.kind() == ErrorKind::Stopped => {
                 return Err(OpenError::Refused { reason: error.to_string() });
             }
@@ -185,17 +185,17 @@ impl Drop for Node {
     }
 }
 
-/// Runs until there is an order to stop or the node ends by itself; `None` when it was told to end
-/// at once.
+/// Runs the server until it is told to stop or stops unexpectedly, and records the reason in
+/// `ending`. Returns `None` if the server was told to stop immediately.
 async fn live(
     server: &Server,
     mut orders: watch::Receiver<NodeControl>,
     ending: &StopReason,
 ) -> Option<End> {
     let mut later = orders.clone();
-    // If the sender is gone, nobody controls the node any more, so it ends at once. An order to end
-    // at once must not count as one to shut down: it may come between the two polls below, and the
-    // wrong end would be reported.
+    // If the sender is dropped, nothing controls the node, so the node stops immediately. `Die`
+    // must not count as `ShutDown`: it may arrive between the two polls below, and this function
+    // would then report a graceful shutdown.
     let shut_down = async move {
         drop(later.wait_for(|order| *order == NodeControl::ShutDown).await);
     };
@@ -216,8 +216,8 @@ async fn live(
     end
 }
 
-/// A node that bootstraps has its role when it leads. A node that was a member before has it at
-/// once.
+/// Returns true if a bootstrapping node is ready. The node of a new cluster is ready when it is the
+/// leader. A restarted member of a larger cluster is ready as soon as it has loaded its data.
 fn is_in(status: &Status) -> bool {
     match status.role {
         _ if status.loading => false,
@@ -227,7 +227,7 @@ fn is_in(status: &Status) -> bool {
     }
 }
 
-/// A joining node has its role when it has a vote, or when it will not get one.
+/// Returns true if a joining node is ready: it is a voter, or a learner that will not be promoted.
 fn is_settled(status: &Status) -> bool {
     match status.role {
         _ if status.loading => false,

@@ -9,9 +9,9 @@
 //! periodically spawns a probe task, and counts how many connection tasks are polled before the
 //! probe runs.
 //!
-//! A few hundred connections can also take that long, if each receives a large request. While the
-//! buffer pool holds such requests, the pacer therefore also limits the time between two turns of
-//! the probe. Connections whose recent turns were slow are parked first.
+//! A few hundred connections can cause the same delay if each receives a large request. While the
+//! buffer pool holds such requests, the pacer therefore also limits the time between two polls of
+//! the probe. Connections whose recent turns (polls of their task) were slow are parked first.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -24,35 +24,35 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::buffers::Pool;
 use quorate_env::{Clock, Tasks};
 
-/// After this many turns the queue is measured.
+/// The number of connection polls after which the pacer spawns the probe task.
 const MEASURE_TURNS: usize = 128;
-/// After this many, connections wait until the measuring task has run.
+/// The number of connection polls after which connections are parked until the probe has run.
 const FREE_TURNS: usize = MEASURE_TURNS + 256;
-/// This many waiting connections are woken at a time.
+/// The maximum number of parked connections that one poll of the probe task wakes.
 const BATCH: usize = 128;
-/// A connection that was parked because of the time counts as this many connections of a batch.
+/// A connection that was parked for exceeding a time budget counts as this many in a batch.
 const SLOW_WEIGHT: usize = BATCH / 4;
-/// Turns are timed only while the pool holds this much, because reading the clock is expensive.
+/// Polls are timed only while the buffer pool holds this much, as reading the clock is expensive.
 const TIMED_POOL_BYTES: usize = 4 * 1024 * 1024;
-/// A connection is slow while its recent turns have taken this long.
+/// A connection counts as slow if its recent polls took at least this long.
 const SLOW_TURN_US: u64 = 200;
-/// The time for timed turns after which slow connections wait for the measuring task.
+/// The total duration of timed polls after which slow connections are parked until the probe runs.
 const SLOW_BUDGET_US: u64 = 5_000;
-/// The time for timed turns after which all connections wait for the measuring task.
+/// The total duration of timed polls after which all connections are parked until the probe runs.
 const TOTAL_BUDGET_US: u64 = 20_000;
 
 pub(crate) struct Pacer {
     tasks: Arc<dyn Tasks>,
     clock: Arc<dyn Clock>,
     pool: Pool,
-    /// Turns since the last measuring task has ended.
+    /// The number of connection polls since the probe task last reset this count.
     turns: Cell<usize>,
-    /// The duration of the timed turns since the measuring task has last run.
+    /// The total duration of the timed connection polls since the probe task last ran.
     spent_us: Cell<u64>,
     is_measuring: Cell<bool>,
-    /// At most one waker for each connection, with the connection's weight in a batch.
+    /// The parked connections, oldest first: at most one waker each, with its weight in a batch.
     waiting: RefCell<VecDeque<(Waker, usize)>>,
-    /// The ticket of the first one that waits. Lower tickets have been woken.
+    /// The ticket (sequence number) of the oldest parked connection. Lower tickets have been woken.
     first_ticket: Cell<u64>,
 }
 
@@ -62,14 +62,14 @@ impl Pacer {
         Rc::new(Self { tasks, clock, pool, turns, spent_us, is_measuring, waiting, first_ticket })
     }
 
-    /// Runs `future`, which serves clients. It is borrowed, because a copy would double the memory
-    /// of a connection's task.
+    /// Polls a connection's `future`, parking it while the executor is overloaded. The future is
+    /// borrowed, because moving it would double the size of the connection's task.
     pub(crate) fn pace<F: Future>(
         self: &Rc<Self>,
         mut future: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
         let mut ticket = None;
-        // The longest recent turn, halved with each later turn. A new connection counts as slow.
+        // The duration of the longest recent poll, halved on each poll. New connections are slow.
         let mut recent_us = SLOW_BUDGET_US;
         poll_fn(move |cx| {
             ticket = match ticket {
@@ -93,8 +93,8 @@ impl Pacer {
         })
     }
 
-    /// Counts a turn of a connection whose recent turns took `recent_us`. Returns a ticket if the
-    /// turn has to wait.
+    /// Decides whether to poll a connection whose recent polls took `recent_us`. Returns `None` if
+    /// the poll may proceed. Otherwise, parks the connection and returns its ticket.
     #[inline]
     fn admit(self: &Rc<Self>, waker: &Waker, recent_us: u64) -> Option<u64> {
         let spent_us = self.spent_us.get();
@@ -127,7 +127,7 @@ impl Pacer {
         ticket
     }
 
-    /// Starts the measuring task, unless it is running.
+    /// Spawns the probe task, unless it is already running.
     fn measure(self: &Rc<Self>) {
         if !self.is_measuring.replace(true) {
             let pacer = Rc::clone(self);
@@ -135,7 +135,7 @@ impl Pacer {
         }
     }
 
-    /// The measuring task. It wakes one batch in each of its turns, and ends when nobody waits.
+    /// Polls the probe task, which wakes one batch per poll and ends when no connection is parked.
     fn poll_release(&self, cx: &Context<'_>) -> Poll<()> {
         self.spent_us.set(0);
         let mut waiting = self.waiting.borrow_mut();
@@ -152,7 +152,7 @@ impl Pacer {
             self.is_measuring.set(false);
             return Poll::Ready(());
         }
-        // If only slow connections wait, the count must not park all others behind them.
+        // If only slow connections are parked, reset the count so that fast ones keep running.
         if self.turns.get() < FREE_TURNS {
             self.turns.set(0);
         }
@@ -175,8 +175,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs `clients` tasks of `turns` turns each, beside one that is not paced. Returns the most
-    /// turns between two of that task, and how many turns had to wait.
+    /// Runs `clients` paced tasks of `turns` polls each, and one unpaced task. Returns the most
+    /// paced polls between two polls of the unpaced task, and how often a task was parked.
     fn run(clients: usize, turns: usize) -> (usize, u64) {
         Executor::new().unwrap().run(async {
             let tasks = env().tasks;

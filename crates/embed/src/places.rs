@@ -18,31 +18,33 @@ use quorate_api::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
 use quorate_env::{Complaint, Env, Mono, Net};
 use tokio::sync::oneshot;
 
-/// Files that are kept for the node itself: an eighth of all that it may open, within these limits.
+/// The minimum and maximum number of file descriptors reserved for the node's own use. Within these
+/// bounds, the reserve is an eighth of the process's limit.
 const OWN_FILES: (usize, usize) = (96, 256);
-/// The most connections that are not from Redis clients.
+/// The number of connections allowed in addition to the limit for Redis clients.
 const OTHERS_MAX: usize = CONNECTIONS_MAX;
-/// When there are too many connections, how many more may wait to send their first bytes, and how
-/// many may be told about it at the same time.
+/// The capacity of each `OverflowQueue`: how many connections above the limit may wait for their
+/// first bytes, and how many more may be receiving a response.
 const CROWD_MAX: usize = 16;
-/// When there are too many connections, a new one has this long for its handshake and its first
-/// bytes.
+/// The time allowed for a handshake and the first bytes while the node is at its connection limit.
 pub(crate) const CROWDED_TIME: Duration = Duration::from_secs(5);
-/// Every other member opens two connections.
+/// The maximum number of incoming connections per Raft group. Each peer opens two.
 const MEMBER_LINKS_MAX: usize = 2 * MEMBERS_MAX;
-/// Every other machine may have a link to a member of a shard, and read its keyspace events.
+/// The maximum number of incoming router connections per hosted shard. Every other node may open
+/// one for requests and one for keyspace events.
 const SHARD_LINKS_MAX: usize = 2 * MEMBERS_MAX;
-/// This machine has the same two for each shard that it lacks, and one for a request.
+/// The descriptors needed for each shard that this node does not host: the two router connections
+/// (requests and keyspace events), and one connection for a single request.
 const FILES_OF_LACKING_SHARD: usize = 3;
 
-/// A limited number of connections.
+/// A non-blocking semaphore that limits the number of open connections.
 #[derive(Debug)]
 pub(crate) struct PermitPool {
     most: Cell<usize>,
     taken: Cell<usize>,
 }
 
-/// A place for one connection, until it is dropped.
+/// Allows one connection to stay open. Dropping the permit returns it to its pool.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit(Rc<PermitPool>);
 
@@ -51,7 +53,7 @@ impl PermitPool {
         Rc::new(Self { most: Cell::new(most), taken: Cell::new(0) })
     }
 
-    /// `None` when there are no free places.
+    /// Acquires a permit, or returns `None` if all permits are in use.
     pub(crate) fn take(self: &Rc<Self>) -> Option<ConnectionPermit> {
         let taken = self.taken.get();
         (taken < self.most.get()).then(|| {
@@ -71,19 +73,20 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Connections without a place. A new one replaces the one that has been there for the longest
-/// time. So a client that sends its request at once and disconnects after the answer, like a health
-/// check, is served however many others stay.
+/// Tracks connections above the limit. When the queue is full, a new connection evicts the oldest.
+/// A client that sends one request immediately and disconnects after the response, such as a health
+/// check, is therefore served no matter how many other connections stay open.
 #[derive(Debug, Default)]
 pub(crate) struct OverflowQueue(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
 
 impl OverflowQueue {
-    /// The result of `future`, unless too many newer connections come in the meantime.
+    /// Runs a connection's `future`. Returns `None` if newer connections evict the connection
+    /// first.
     pub(crate) async fn keep<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         unless_evicted(self.enter(), future).await
     }
 
-    /// Resolves when the connection must be closed.
+    /// Enqueues a connection. The returned receiver resolves when the connection is evicted.
     fn enter(&self) -> oneshot::Receiver<Infallible> {
         let (stays, goes) = oneshot::channel();
         let mut others = self.0.borrow_mut();
@@ -96,7 +99,7 @@ impl OverflowQueue {
     }
 }
 
-/// The result of `future`, unless the other end of `evicted` is dropped first.
+/// Returns the output of `future`, or `None` if the sender of `evicted` is dropped first.
 async fn unless_evicted<T>(
     mut evicted: oneshot::Receiver<Infallible>,
     future: impl Future<Output = T>,
@@ -109,25 +112,26 @@ async fn unless_evicted<T>(
     .await
 }
 
-/// Connections that have a place, but have not finished their handshake or sent their first bytes.
-/// Anybody can open such connections, so they must not keep clients out.
+/// Tracks connections that hold a permit but have not completed their handshake or sent their first
+/// bytes. They need no authentication, so they can be evicted to admit other clients.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHandshakes {
     by_arrival: RefCell<BTreeMap<u64, RevocablePermit>>,
     arrivals: Cell<u64>,
 }
 
-/// A place that can be taken back.
+/// The permit of a connection that has not sent its first bytes. A newer connection may take it.
 #[derive(Debug)]
 struct RevocablePermit {
     place: ConnectionPermit,
     since: Mono,
-    /// Dropping it closes the connection.
+    /// Dropping this sender closes the connection.
     _stays: oneshot::Sender<Infallible>,
 }
 
 impl PendingHandshakes {
-    /// The result of `opening` and the place, unless another connection gets the place meanwhile.
+    /// Runs the handshake `opening`, and returns its output together with the permit. Returns
+    /// `None` if a newer connection takes the permit first.
     pub(crate) async fn keep<T>(
         &self,
         place: ConnectionPermit,
@@ -141,7 +145,7 @@ impl PendingHandshakes {
         output.zip(self.by_arrival.borrow_mut().remove(&number).map(|lent| lent.place))
     }
 
-    /// Closes the oldest connection, if it has had its time, and returns its place.
+    /// Closes the oldest connection and returns its permit, if its age is at least `CROWDED_TIME`.
     fn evict(&self, now: Mono) -> Option<ConnectionPermit> {
         let mut all = self.by_arrival.borrow_mut();
         let oldest = all.first_entry().filter(|it| now.since(it.get().since) >= CROWDED_TIME)?;
@@ -149,34 +153,34 @@ impl PendingHandshakes {
     }
 }
 
-/// All limits of a server.
+/// A server's connection limits, which depend on the process's file descriptor limit.
 pub(crate) struct Capacity {
     net: Arc<dyn Net>,
-    /// Files that the engine may have open.
+    /// The number of file descriptors reserved for the storage engine.
     engine_files: usize,
-    /// The number of shards, and of Redis clients, for which the limits were set.
+    /// The number of hosted shards for which the current limits were computed.
     shards: Cell<usize>,
-    /// The fewest shards that the process has had since it is a machine.
+    /// The lowest number of shards that this process has hosted. `None` until the node is sharded.
     fewest_shards: Cell<Option<usize>>,
     clients: Cell<usize>,
-    /// The most shards that this machine has lacked.
+    /// The highest number of remote shards for which descriptors have been reserved.
     lacking: Cell<usize>,
-    /// The places for all connections.
+    /// The permits that connections of all protocols share.
     pub(crate) all: Rc<PermitPool>,
     pub(crate) unopened: PendingHandshakes,
-    /// More places, only for members.
+    /// Additional permits for connections from other members, used when `all` is exhausted.
     pub(crate) members: Rc<PermitPool>,
-    /// Connections without a place, until they have sent their first bytes.
+    /// Connections above the limit that have not sent their first bytes yet.
     pub(crate) silent: OverflowQueue,
-    /// Connections without a place after that.
+    /// Connections above the limit that are receiving an error or a health check response.
     pub(crate) told: OverflowQueue,
-    /// For the messages "A connection could not be accepted" and "connections are refused".
+    /// Rate limiters for the log warnings about failed accepts and about refused connections.
     pub(crate) not_accepted: Complaint,
     pub(crate) refused: Complaint,
 }
 
 impl Capacity {
-    /// The limits for this process. The engine may have `engine_files` of its files open.
+    /// Creates the limits, with `engine_files` descriptors reserved for the storage engine.
     pub(crate) fn new(env: &Env, engine_files: usize) -> Rc<Self> {
         Rc::new(Self {
             net: Arc::clone(&env.net),
@@ -195,19 +199,20 @@ impl Capacity {
         })
     }
 
-    /// A place for a new connection; `None` if there are too many.
+    /// Acquires a permit for a new connection, evicting a stalled handshake if necessary. Returns
+    /// `None` if no permit is available.
     pub(crate) fn take(&self, now: Mono) -> Option<ConnectionPermit> {
         self.all.take().or_else(|| self.unopened.evict(now))
     }
 
-    /// Sets the limits for `clients` Redis clients and for others beside them. If there can't be so
-    /// many, returns how many there can be. With `raise`, this first raises the limit on open
-    /// files.
+    /// Sets the connection limit to fit `clients` Redis clients plus other connections, as far as
+    /// the descriptor limit allows. Returns the number of Redis clients that fit, at most
+    /// `clients`. If `raise` is true, first tries to raise the process's descriptor limit.
     pub(crate) fn make_for(&self, clients: usize, raise: bool) -> usize {
         self.clients.set(clients);
-        // The engines of shards divide the files of tables, but each has its own for its work.
+        // Shards share one descriptor budget for table files, but each needs its own working files.
         let of_shard = OWN_FILES.0 + self.engine_files.min(OWN_FILES.0);
-        // An engine keeps the part with which it was opened, so later ones come on top.
+        // An open engine keeps its original share of that budget, so later shards need extra.
         let later = self.fewest_shards.get().unwrap_or(0)..self.shards.get();
         let of_later: usize = later.map(|before| self.engine_files / (before + 2)).sum();
         let of_links = self.lacking.get() * FILES_OF_LACKING_SHARD;
@@ -220,7 +225,7 @@ impl Capacity {
         clients.min(most)
     }
 
-    /// Keeps files for the links to `lacking` shards on other machines, too.
+    /// Reserves descriptors for connections to `lacking` remote shards. The reserve never shrinks.
     pub(crate) fn make_for_links(&self, lacking: usize) {
         if lacking > self.lacking.get() {
             self.lacking.set(lacking);
@@ -228,8 +233,8 @@ impl Capacity {
         }
     }
 
-    /// Keeps files and places for the members of `shards` shards, too. Connections beyond a lower
-    /// limit stay open.
+    /// Reserves descriptors and member permits for `shards` hosted shards. If this lowers the
+    /// connection limit, existing connections stay open.
     pub(crate) fn make_for_shards(&self, shards: usize) {
         let fewest = self.fewest_shards.get().unwrap_or(shards).min(shards);
         if self.fewest_shards.replace(Some(fewest)).is_some() && shards == self.shards.get() {
@@ -248,7 +253,7 @@ impl Capacity {
     }
 }
 
-/// The number of connections for a process that may have `files` files open.
+/// Returns how many connections fit in a limit of `files` descriptors, after the reserves.
 fn possible(files: usize, engine_files: usize) -> usize {
     let own = (files / 8).clamp(OWN_FILES.0, OWN_FILES.1) + engine_files;
     files.saturating_sub(own).max(files / 4).max(1)
@@ -311,7 +316,7 @@ mod tests {
             matches!(one.try_recv(), Err(oneshot::error::TryRecvError::Closed))
         };
         assert!(closed(&mut waiting[0]) && !closed(&mut waiting[1]));
-        // A connection that has sent something leaves the list, so the next one replaces nobody.
+        // A connection that has sent data leaves the queue, so the next one evicts no connection.
         drop(waiting.pop());
         let _next = crowd.enter();
         assert!(!closed(&mut waiting[1]));

@@ -15,15 +15,15 @@ pub(crate) struct Plan {
     pub(crate) config: ServerConfig,
     pub(crate) exactly_once: bool,
     pub(crate) join_time: Duration,
-    /// Whether nodes find each other by name.
+    /// True if the node uses an in-process network, where node names serve as addresses.
     pub(crate) by_name: bool,
     /// The settings for clients that use TLS.
     pub(crate) tls: Option<Tls>,
     /// The certificates for connections between members.
     pub(crate) members: Option<MemberFiles>,
     pub(crate) audit: Option<AuditLog>,
-    /// The listeners that strangers might reach. They are checked on the node's thread, because
-    /// names must be looked up.
+    /// The listeners that must be checked for unauthenticated access from other hosts. The check
+    /// runs on the node's thread, because it may block on DNS lookups.
     pub(crate) exposures: Vec<Exposure>,
     pub(crate) guards: Guards,
 }

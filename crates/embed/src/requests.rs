@@ -26,12 +26,12 @@ use crate::delivery::Caller;
 use crate::error::Error;
 use crate::versioned::local::Local;
 
-/// How many requests may wait for the node's thread; further callers wait.
+/// The capacity of the request channel to the node's thread. Callers wait while it is full.
 const QUEUE_MAX: usize = 1024;
 /// The shortest and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How often a condition is checked.
+/// How often `await_status` checks the node's status.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(3);
 
 const TIMED_OUT: &str = "the request timed out before a reply arrived";
@@ -60,30 +60,30 @@ impl Submission {
     }
 }
 
-/// A condition on a status.
+/// A predicate on the node's status that a caller can wait for.
 pub(crate) type Condition = Box<dyn Fn(&Status) -> bool + Send>;
 
 /// A request that changes the membership or the leadership.
 pub(crate) struct MembershipChange {
     pub(crate) request: AdminRequest,
-    /// What must be true at this node before the request counts as done.
+    /// The condition that this node's status must meet before the change is reported as complete.
     pub(crate) until: Condition,
 }
 
 /// A message to the node's thread.
 pub(crate) enum Request {
     Execute(Submission, Duration, oneshot::Sender<Result<Reply, Error>>),
-    /// Executes a blocking command that consumes something for this caller.
+    /// Executes a blocking command that consumes data, and undoes its pop if the caller is gone.
     Consume(Submission, Arc<Caller>, Duration, oneshot::Sender<Result<Reply, Error>>),
     Administer(MembershipChange, Duration, oneshot::Sender<Result<AdminReply, Error>>),
-    /// Answers with the first status that meets the condition, or with the last one at the end of
-    /// the time.
+    /// Replies with the first status that meets the condition, or fails with the latest status if
+    /// the timeout expires or the node stops.
     Await(Condition, Duration, oneshot::Sender<Result<Status, Status>>),
-    /// Starts a task.
+    /// Spawns the task that the closure returns on the node's thread.
     Run(Box<dyn FnOnce(Local) -> Task + Send>),
-    /// Answers with the number of subscribers.
+    /// Publishes a message, and replies with the number of subscribers.
     Publish(quorate_api::Message, Duration, oneshot::Sender<Result<usize, Error>>),
-    /// First answers, then sends everything that is published to these topics.
+    /// Subscribes to the topics, confirms the subscription, and then forwards their messages.
     Subscribe(
         Vec<Topic>,
         Duration,
@@ -117,7 +117,7 @@ pub(crate) async fn serve(
         tasks.spawn(match request {
             Request::Run(task) => task(local.clone()),
             Request::Publish(message, timeout, answer) => {
-                // Sent at once, so that the messages of one caller keep their order.
+                // Send before spawning a task, so that one caller's messages stay in order.
                 match api.channels().send(message) {
                     Told::Now(result) => {
                         send_subscriber_count(answer, result);
@@ -333,7 +333,7 @@ async fn submit(
     let mut timer = env.clock.sleep_until(deadline);
     poll_fn(|cx| match session.poll_answer(cx) {
         Poll::Ready(answer) => Poll::Ready(Some(answer)),
-        // A command like BLPOP has its own time limit.
+        // A blocked command such as `BLPOP` has its own timeout, so ignore the deadline.
         Poll::Pending if session.is_waiting() => Poll::Pending,
         Poll::Pending => timer.as_mut().poll(cx).map(|()| None),
     })

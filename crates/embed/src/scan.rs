@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::kv::odd;
 use crate::store::Store;
 
-/// How many index entries one page reads.
+/// The `COUNT` argument of `SCAN`: the number of index entries that one page reads.
 const PAGE: &str = "1000";
 
 /// A cursor over the keys that start with a prefix, created by [`Store::scan`].
@@ -21,7 +21,7 @@ const PAGE: &str = "1000";
 pub struct Scan {
     store: Store,
     pattern: Vec<u8>,
-    /// Where to continue; `None` after the last page.
+    /// The `SCAN` cursor for the next page, or `None` after the last page.
     cursor: Option<Bytes>,
     page: VecDeque<Bytes>,
 }

@@ -86,10 +86,10 @@ pub enum ServeError {
     Node(#[from] StartError),
 }
 
-/// The first port that needs no special permission.
+/// The lowest port that an unprivileged process can bind.
 const FREE_PORT: u16 = 1024;
 
-/// What to do if a port can't be opened.
+/// Returns advice for the operator after binding `addr` has failed with the error `why`.
 fn way_out(addr: &str, why: &io::Error) -> &'static str {
     if addr.starts_with(UNIX_SCHEME) {
         return "choose an unused path of at most 100 bytes, in an existing, writable directory";
@@ -147,17 +147,17 @@ pub struct Server {
     addrs: Vec<String>,
     /// Each blocking pop of the library holds a clone until its element is delivered or returned.
     pub(crate) library_pops: Rc<()>,
-    /// Sending on it or dropping it closes the ports.
+    /// Sending on this channel, or dropping the sender, closes the listeners.
     listening: watch::Sender<()>,
-    /// Dropping it ends the other tasks.
+    /// Dropping this sender stops the server's background tasks.
     _serving: watch::Sender<()>,
 }
 
-/// The HTTP front-end.
+/// The HTTP server, and the state needed to shut it down gracefully.
 struct Http {
     server: Arc<quorate_http::Server>,
     shutdown: watch::Sender<bool>,
-    /// How many connections it has.
+    /// The number of open HTTP connections, including gRPC connections.
     open: Rc<Cell<usize>>,
 }
 
@@ -167,28 +167,29 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// How long connections may take to finish what they have begun, after the last transfer of a Redis
-/// client.
+/// How long a shutdown waits for connections to finish their requests. The timer restarts whenever
+/// a Redis client sends or receives data.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
-/// The limit for Redis clients that keep transferring. Kubernetes kills a pod after 30 seconds,
-/// and the other steps of a shutdown can take 12 seconds.
+/// The longest that active Redis clients can extend the shutdown's wait. Kubernetes kills a pod
+/// after 30 seconds, and the other steps of a shutdown can take 12 seconds.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
-/// How long a shutdown then waits for the return of elements that those connections did not
-/// deliver.
+/// After disconnecting the remaining clients, how long a shutdown waits for popped but undelivered
+/// elements to be pushed back to their keys.
 const RECLAIM_TIME: Duration = Duration::from_secs(2);
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
-/// HTTP requests that wait for their Redis connection to be served.
+/// The maximum number of HTTP requests queued for an in-process connection to the Redis server.
 const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
 
-/// The simulator has no HTTP clients. Tasks that serve only them would cost each run its time.
+/// Whether the server runs in the simulator. The simulator has no HTTP clients, so the server omits
+/// the HTTP background tasks there to keep simulations fast.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum World {
     Real,
     Simulated,
 }
 
-/// An open port and its protocols.
+/// A listener's configuration, and the open listener.
 type Bound = (Listen, Box<dyn Listener>);
 
 /// Opens `listeners`, the Unix socket, and the port for health checks and metrics.
@@ -212,8 +213,8 @@ fn bind(
     Ok((all, node.metrics_addr.as_deref().map(plain).transpose()?))
 }
 
-/// Listeners at `::1` for those of `bound` that are at 127.0.0.1. Both mean this machine, and some
-/// clients try only the first one for `localhost`. A machine may have no such address.
+/// Opens a listener on `::1` for each listener on 127.0.0.1, because some clients try only `::1`
+/// for `localhost`. A failure is ignored, because the host may not have that address.
 fn beside(env: &Env, bound: &[Bound]) -> Vec<Bound> {
     let listen = |(listen, listener): &Bound| {
         let addr = format!("[::1]:{}", listener.local_addr().strip_prefix("127.0.0.1:")?);
@@ -235,7 +236,7 @@ fn addr_for(bound: &[Bound], protocol: Protocol) -> String {
     found.map(|(_, listener)| listener.local_addr()).unwrap_or_default()
 }
 
-/// The port for HTTP, if the listener whose address clients are told does not take it.
+/// Returns the HTTP port if the Redis listener, whose address is advertised, does not accept HTTP.
 fn separate_http_port(bound: &[Bound]) -> Option<u16> {
     let (told, _) = bound.iter().find(|(listen, _)| listen.takes(Protocol::Resp))?;
     let port = addr_for(bound, Protocol::Http).rsplit(':').next()?.parse().ok();
@@ -263,7 +264,7 @@ fn supervise_buffers(env: &Env, node: &Config) -> Task {
     })
 }
 
-/// Sets the addresses for others, unless they are in the settings.
+/// Sets the advertised peer and client addresses from the listeners, unless they are configured.
 fn find_addrs(node: &mut Config, bound: &[Bound]) {
     if node.peer_addr.is_empty() {
         node.peer_addr = addr_for(bound, Protocol::Peer);
@@ -325,8 +326,8 @@ impl Server {
         Ok(server(Node::start_async(env, node).await?))
     }
 
-    /// Opens the ports and starts the protocol servers. Returns how to start the node, and what
-    /// turns it into a server.
+    /// Opens the listeners and starts the protocol servers. Returns the node's completed
+    /// configuration, and a closure that builds the `Server` once the caller has started the node.
     fn listen(
         env: &Env,
         config: ServerConfig,
@@ -439,8 +440,9 @@ impl Server {
     pub async fn run(&self, shutdown: impl Future<Output = ()>) -> End {
         let of_shards = async {
             let machine = self.member.with_shards().await;
-            // A machine that is removed ends a moment later. A command that is under way then would
-            // have an unknown outcome, and an element that was popped for it would be lost.
+            // A removed node stops shortly afterwards, so drain its clients now. Otherwise,
+            // commands in progress would have unknown outcomes, and their popped elements would be
+            // lost.
             let removal = async {
                 machine.removed().await;
                 self.dismiss_clients();
@@ -473,19 +475,19 @@ impl Server {
         .await
     }
 
-    /// Closes the ports, and each connection when it has finished what it has begun.
+    /// Closes the listeners, and makes each connection close after its requests in progress.
     fn dismiss_clients(&self) {
-        // Order matters: clients dial again as soon as they are dismissed. They repeat that if
-        // the port is closed, but many programs end at an error in place of their login.
+        // Close the listeners first, because disconnected clients reconnect immediately. They retry
+        // if the port is closed, but many applications exit if their login gets an error reply.
         self.listening.send_replace(());
         self.resp.drain();
         self.http.shutdown.send_replace(true);
     }
 
-    /// Runs the member until it has to stop, and returns the reason.
+    /// Runs the node until it is forced to stop, and returns the reason.
     ///
-    /// It gets a task of its own: before tokio resumes the future that it blocks on, it polls the
-    /// sockets once more, which would be a system call for each message.
+    /// The node runs in a separate task. Before tokio resumes the future passed to `block_on`, it
+    /// polls the sockets once more, which would cost a system call for each message.
     async fn live(&self) -> String {
         let (node, (mut stopped, reason)) = (self.node.clone(), oneshot::channel());
         self.env.tasks.spawn(Box::pin(async move {
@@ -498,11 +500,11 @@ impl Server {
                 drop(stopped.send(stop.0));
             }
         }));
-        // The panic was already reported.
+        // The sender is dropped only if the task panics, and the panic has already been reported.
         reason.await.unwrap_or_else(|_| "the node has panicked".to_owned())
     }
 
-    /// Counts the pops whose elements may still have to be returned.
+    /// Counts the blocking pops whose elements may still have to be pushed back to their keys.
     fn reclaiming(&self) -> usize {
         let of_relays = self.member.machine().map_or(0, quorate_shards::Machine::reclaiming);
         self.resp.reclaiming() + of_relays + Rc::strong_count(&self.library_pops) - 1
@@ -521,8 +523,8 @@ impl Server {
         }
     }
 
-    /// Waits until no connection is `open`. A bulk loader may need more than [`DRAIN_TIME`] to send
-    /// the rest of its pipeline and to read its replies.
+    /// Waits until `open` returns 0 or the drain times out. Redis traffic extends the wait, because
+    /// a bulk loader may need more than [`DRAIN_TIME`] to finish its pipeline and read the replies.
     async fn wait_while_transferring(&self, open: impl Fn() -> usize) {
         let transferred = || {
             let stats = self.resp.stats();
@@ -548,7 +550,7 @@ impl Server {
     }
 }
 
-/// Runs `tasks` until the result is dropped.
+/// Spawns `tasks`, which run until the returned sender is dropped.
 fn spawn_all(env: &Env, tasks: Vec<Task>) -> watch::Sender<()> {
     let held = watch::Sender::new(());
     for task in tasks {
@@ -557,7 +559,7 @@ fn spawn_all(env: &Env, tasks: Vec<Task>) -> watch::Sender<()> {
     held
 }
 
-/// Serves requests from other threads.
+/// Returns a handle for other threads, and spawns the task that serves the handle's requests.
 fn handle_for(env: &Env, api: &Rc<dyn Api>) -> Handle {
     let (handle, requests) = handle::channel();
     let tasks = Arc::clone(&env.tasks);
@@ -581,7 +583,7 @@ fn tasks_for_http(
     ]
 }
 
-/// Accepts connections at all ports, until the result is dropped.
+/// Accepts connections on all listeners, until the returned sender sends or is dropped.
 fn accept_all(
     env: &Env,
     bound: Vec<Bound>,
@@ -599,20 +601,22 @@ fn accept_all(
     listening
 }
 
-/// Writes the first line of the audit log, if there is one. The task writes the changes of members.
+/// If the audit log is enabled, logs the `start` record and returns the task that logs membership
+/// changes and flushes.
 fn begin_audit(env: &Env, node: &Node, audit: Audit, start: Record) -> Option<Task> {
     audit.note(Outcome::Ok, || start);
     let clock = Arc::clone(&env.clock);
     audit.is_on().then(|| Box::pin(members::follow(node.clone(), audit, clock)) as Task)
 }
 
-/// The first line of a run in the audit log.
+/// Returns the audit record for the start of the node.
 fn start_record(config: &Config) -> Record {
     let action = if config.unlock { "start-unlocked" } else { "start" };
     Record::new(Subject::Start, action).with(format!("version {}", config.version))
 }
 
-/// Has all front-ends find the users as they are on this node.
+/// Sets the configured password on the node, and publishes the node's ACL users on `shown`, now and
+/// after every change, so that all protocol servers see the same users.
 fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Users>>) {
     let roster = node.roster();
     password.into_iter().for_each(|password| roster.set_password(password.as_bytes()));
@@ -625,7 +629,7 @@ fn show_users(node: &Node, password: Option<String>, shown: watch::Sender<Arc<Us
     });
 }
 
-/// What the Redis front-end takes from the settings of its node.
+/// Returns the Redis server's options that derive from the node's configuration.
 fn resp_options(node: &Config) -> quorate_resp::Options {
     quorate_resp::Options {
         tap: node.tap.clone(),
@@ -639,7 +643,7 @@ fn resp_options(node: &Config) -> quorate_resp::Options {
     }
 }
 
-/// What the HTTP front-end takes from its node.
+/// Returns the HTTP server's options that derive from the node's configuration.
 fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Options {
     quorate_http::Options {
         tap: node.tap.clone(),
@@ -655,7 +659,7 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
     }
 }
 
-/// Passes changes of the topology on to the front-ends that send clients to other nodes.
+/// Reports topology changes to the Redis and etcd servers, which direct clients to other nodes.
 async fn follow_topology(
     mut changes: watch::Receiver<()>,
     resp: Rc<quorate_resp::Server>,
@@ -670,7 +674,8 @@ async fn follow_topology(
     }
 }
 
-/// Returns the task that begins its work when the node gets shards.
+/// Returns a task that waits until the node is sharded, and then tracks shard changes and runs the
+/// front threads. Returns `None` if the node does not support sharding.
 fn task_for_shards(env: &Env, node: &Config, fronts: &Fronts) -> Option<Task> {
     if node.sharding == Sharding::Unsupported {
         return None;
@@ -685,7 +690,8 @@ fn task_for_shards(env: &Env, node: &Config, fronts: &Fronts) -> Option<Task> {
     })))
 }
 
-/// If there are shards: makes room for their members, and passes changes of their leaders on.
+/// Returns a task that, once the node is sharded, reserves file descriptors for the shards and
+/// notifies the Redis server of shard leader changes.
 fn follow_shards(fronts: &Fronts, front_threads: usize) -> Task {
     let Fronts { member, capacity, resp, .. } = fronts.clone();
     Box::pin(async move {
@@ -696,14 +702,15 @@ fn follow_shards(fronts: &Fronts, front_threads: usize) -> Task {
             capacity.make_for_shards(machine.members().len());
             resp.topology_changed();
             let shards = usize::from(machine.layout().map_or(0, |layout| layout.map.count()));
-            // Each router has its own links. A front thread's executor needs files, too.
+            // Each front thread has a router with its own connections to the remote shards, and an
+            // executor that also needs descriptors.
             let lacking = shards.saturating_sub(machine.members().len());
             capacity.make_for_links(lacking + front_threads * (lacking + 1));
         }
     })
 }
 
-/// Runs `task` until it ends, or the other end of `held` sends or is dropped.
+/// Runs `task` until it completes, or until the sender of `held` sends or is dropped.
 async fn while_held(mut held: watch::Receiver<()>, task: impl Future<Output = ()>) {
     let (mut dropped, mut task) = (pin!(held.changed()), pin!(task));
     poll_fn(|cx| match dropped.as_mut().poll(cx) {
@@ -713,7 +720,7 @@ async fn while_held(mut held: watch::Receiver<()>, task: impl Future<Output = ()
     .await;
 }
 
-/// Makes members with a secret encrypt their connections, unless the caller has already chosen how.
+/// Enables TLS between members if a cluster secret is set and the caller has not chosen a cipher.
 fn encrypting(env: &Env, secret: Secret) -> Result<Secret, ServeError> {
     if secret.is_empty() || secret.cipher().is_some() {
         return Ok(secret);
@@ -722,21 +729,21 @@ fn encrypting(env: &Env, secret: Secret) -> Result<Secret, ServeError> {
     Ok(secret.encrypted_by(Arc::new(members)))
 }
 
-/// Returns the certificates that clients and other members see.
+/// Returns a function that lists the certificates that this node presents to clients and members.
 fn certificates(env: &Env, node: &Config) -> Certificates {
     let (net, cipher) = (Arc::clone(&env.net), node.secret.cipher().cloned());
     Arc::new(move || {
         let mut all = net.certificates();
         all.extend(cipher.iter().flat_map(|cipher| cipher.certificates()));
-        // Clients and members may see the same one.
+        // The node may present the same certificate to clients and to members.
         all.sort_by(|one, other| one.file.cmp(&other.file));
         all.dedup_by(|one, other| one.file == other.file);
         all
     })
 }
 
-/// The limits on this process's connections, besides the files of `config`'s engine, and how many
-/// of them Redis clients may use: `wanted`, if there are enough.
+/// Computes the connection limits, reserving descriptors for the storage engine. Also returns the
+/// limit for Redis clients, which is `wanted` unless the descriptor limit is too low.
 fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
     let files = env.net.files_max(0);
     let capacity = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
@@ -750,7 +757,7 @@ fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usi
     (capacity, clients)
 }
 
-/// The settings that CONFIG GET shows for this node only.
+/// Returns the `CONFIG GET` settings that apply only to this node.
 fn settings(config: &Config, member: &Member, keep_alive: &KeepAlive) -> Vec<Setting> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);

@@ -18,21 +18,22 @@ use crate::error::Error;
 use crate::plan::Plan;
 use crate::requests::{Request, Requests, Submission};
 
-/// How long a call tries by default.
+/// The default timeout of an operation, including its retries.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest time that a call may try. The cluster remembers requests for much longer, so a
-/// repeated one is always recognised.
+/// The maximum timeout of an operation. The cluster remembers idempotency keys for much longer, so
+/// it always recognizes a retried write.
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The connection to the node's thread, shared by all handles.
 #[derive(Debug)]
 pub(crate) struct NodeLink {
     requests: Requests,
-    /// A random number from the start of the node. No other client of the cluster has it.
+    /// The client ID in automatic idempotency keys. It is chosen randomly when the node starts, so
+    /// that it is unique in the cluster.
     client: Bytes,
     sequence: AtomicU64,
     ending: StopReason,
-    /// Whether nodes find each other by name, on a network inside of the process.
+    /// True if the node uses an in-process network, where node names serve as addresses.
     by_name: bool,
 }
 
@@ -176,21 +177,22 @@ impl Store {
         self.call(args).await
     }
 
-    /// Executes a command that certainly exists.
+    /// Executes a command whose name the caller has already validated.
     pub(crate) async fn call(&self, args: OwnedArgs) -> Result<Reply, Error> {
         self.send(self.owned(args)?).await
     }
 
-    /// Executes a call with this handle's consistency, and gives it a name if it is a write.
+    /// Executes `call` with this handle's consistency level, adding an idempotency key to a write
+    /// that does not block.
     pub(crate) async fn send(&self, call: OwnedCall) -> Result<Reply, Error> {
         let call = OwnedCall { consistency: self.options.consistency, ..call };
-        // One with a name is answered at once, with what it finds.
+        // A blocking command with an idempotency key returns immediately instead of waiting.
         let waits = self.options.key.is_none() && call.spec.may_wait(call.args.as_args());
         let idempotency = if call.spec.is_write() && !waits { self.name()? } else { None };
         self.execute(Submission::Call(OwnedCall { idempotency, ..call })).await
     }
 
-    /// A call in this handle's database.
+    /// Validates the database, command name and argument count, and builds a call from `args`.
     pub(crate) fn owned(&self, args: OwnedArgs) -> Result<OwnedCall, Error> {
         let Options { db, consistency, .. } = self.options;
         if db >= DATABASES {
@@ -206,12 +208,13 @@ impl Store {
         Ok(OwnedCall { spec, db, args, consistency, idempotency: None })
     }
 
-    /// The database of this handle's calls.
+    /// Returns the logical database that this handle uses.
     pub(crate) fn db(&self) -> u8 {
         self.options.db
     }
 
-    /// The name by which the cluster recognises the next write.
+    /// Returns the idempotency key for the next write: the application's key if it set one,
+    /// otherwise a generated key, or `None` if `exactly_once` is disabled.
     pub(crate) fn name(&self) -> Result<Option<Idempotency>, Error> {
         if let Some(key) = &self.options.key {
             if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
@@ -252,7 +255,7 @@ impl Store {
         self.options.timeout
     }
 
-    /// Whether nodes find each other by name.
+    /// Returns true if the node uses an in-process network, where node names serve as addresses.
     pub(crate) fn finds_by_name(&self) -> bool {
         self.link.by_name
     }
@@ -262,7 +265,7 @@ impl Store {
         request: impl FnOnce(oneshot::Sender<T>) -> Request,
     ) -> Result<T, Error> {
         let (sender, answer) = oneshot::channel();
-        // The node has ended before it got the request, so nothing was done.
+        // If sending fails, the node stopped before receiving the request, so it had no effect.
         let gone = |_| Error::stopped(self.link.ending.reason());
         self.link.requests.send(request(sender)).await.map_err(gone)?;
         let lost = |_| {
@@ -272,7 +275,7 @@ impl Store {
         answer.await.map_err(lost)
     }
 
-    /// The reason why the node sends nothing more.
+    /// Returns the error for a subscription or observer that has ended because the node stopped.
     pub(crate) fn is_over(&self) -> Error {
         Error::stopped(self.link.ending.reason())
     }
@@ -328,7 +331,7 @@ impl Store {
     }
 }
 
-/// A request that only reads changes nothing, whatever its outcome.
+/// Converts `Unknown` to `Stopped` for a status request, which cannot have changed any data.
 fn not_changed(error: Error) -> Error {
     match error {
         Error::Unknown { reason } => Error::Stopped { reason },

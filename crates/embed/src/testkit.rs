@@ -36,15 +36,15 @@ use crate::error::{Error, OpenError};
 use crate::node::Node;
 use crate::store::Store;
 
-/// Fast enough for a test, slow enough for a busy machine.
+/// Raft timing that keeps tests fast, but tolerates the scheduling delays of a busy machine.
 const PACE: Pace = Pace { tick: Duration::from_millis(20), election_ticks: 10, heartbeat_ticks: 2 };
 
-/// Time limits for everything that may need elections on a busy machine: the total, and for one
-/// attempt.
+/// The total timeout and the per-attempt timeout for operations that may need elections on a busy
+/// machine.
 const LIMIT: Duration = Duration::from_secs(30);
 const ATTEMPT: Duration = Duration::from_secs(1);
 
-/// The place of a node: the node may be down, but its disk stays.
+/// One node of the test cluster. `node` is `None` while the node is down, but the disk is kept.
 struct TestNode {
     disk: MemoryDisk,
     node: Option<Node>,
@@ -182,8 +182,8 @@ impl Cluster {
         let started = Instant::now();
         let mut last = Error::NotApplied { reason: "no node is up".into(), hint: None };
         while started.elapsed() < LIMIT {
-            // The other nodes' knowledge may be old, so this asks whether a node itself claims to
-            // lead.
+            // Other nodes may report an outdated leader, so look for a node that reports itself as
+            // the leader.
             let claims = first_success(self.stores().map(|(name, store)| async move {
                 let own = name.to_owned();
                 let leads = move |status: &Status| {
@@ -193,8 +193,8 @@ impl Cluster {
             }));
             let claim = match claims.await {
                 None => return Err(last),
-                // A former leader may not know yet that another one was elected, but a majority
-                // does.
+                // A deposed leader may still report itself as the leader, so confirm the claim with
+                // a read, which requires a majority.
                 Some(Ok((name, store))) => {
                     store.timeout(ATTEMPT).get("").await.map(|_| name.to_owned())
                 }
@@ -241,7 +241,7 @@ impl Cluster {
     }
 }
 
-/// The first success, or the last failure; `None` when there is nothing to wait for.
+/// Returns the first success of `futures`, or the last error if all fail, or `None` if it is empty.
 async fn first_success<T, E>(
     futures: impl Iterator<Item: Future<Output = Result<T, E>>>,
 ) -> Option<Result<T, E>> {

@@ -52,7 +52,8 @@ pub struct Watched {
     seen: u64,
 }
 
-/// Later than any state, because only the key's state at the time of execution matters.
+/// A `Watch::seen` revision that is later than any real one. With it, a transaction checks only
+/// that the key is absent at execution, even if the key existed in between.
 const WHENEVER: u64 = u64::MAX;
 
 impl Transaction {

@@ -138,7 +138,7 @@ impl Versioned {
         Ok(self.execute(&request).await?.deleted > 0)
     }
 
-    /// Runs `work` on the node's thread. It is dropped if the caller stops waiting.
+    /// Runs `work` on the node's thread, and cancels it if the caller drops the returned future.
     async fn on_node<T: Send + 'static, F: Future<Output = Result<T, Error>> + 'static>(
         &self,
         work: impl FnOnce(Local, Duration) -> F + Send + 'static,

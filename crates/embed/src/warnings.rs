@@ -15,13 +15,13 @@ use quorate_http::{Certificates, Options};
 use quorate_tls::Expiry;
 use tokio::sync::watch;
 
-/// How often the certificates are looked at, and how often a warning is repeated.
+/// How often certificates are checked for expiry, and how often a warning is repeated.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 const REPEAT_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
-/// The pause before the node tries again to catch up.
+/// The pause before the password check retries a failed attempt to catch up with the leader.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The tasks that watch the certificates and the password in `options`.
+/// Returns the tasks that monitor the certificates and the password in `options`.
 pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
     let mut tasks: Vec<Task> = Vec::new();
     if let Some(certificates) = options.certificates.clone() {
@@ -34,7 +34,7 @@ pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
     tasks
 }
 
-/// Warns of certificates that have expired or soon will: now, and for as long as that is so.
+/// Periodically logs a warning for each certificate that has expired or expires soon.
 async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
     let mut warned = WarningHistory::default();
     // A node that starts without certificates never gets any.
@@ -51,7 +51,7 @@ async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
     }
 }
 
-/// By file: when the last warning was, and whether the certificate had expired.
+/// Maps each certificate file to the time of its last warning, and whether it had expired by then.
 #[derive(Default)]
 struct WarningHistory(BTreeMap<String, (Mono, bool)>);
 
@@ -72,7 +72,7 @@ impl WarningHistory {
     }
 }
 
-/// Warns whenever `password`, which the node was started with, is no longer that of `default`.
+/// Logs a warning whenever the configured `password` stops being valid for the user `default`.
 async fn of_password(
     password: String,
     mut users: watch::Receiver<Arc<Users>>,
@@ -80,13 +80,14 @@ async fn of_password(
     clock: Arc<dyn Clock>,
 ) {
     let digest = digest(password.as_bytes());
-    // Nobody expects a password to work for a user who is off.
+    // Do not warn if the user is disabled, because then no password is expected to work.
     let is_ignored = |users: &Arc<Users>| {
         let default = users.get(DEFAULT_USER).map(|known| &known.user);
         default.is_some_and(|user| user.is_on() && !user.digests().contains(&digest))
     };
     while users.wait_for(is_ignored).await.is_ok() {
-        // A node that replays its log passes through old passwords.
+        // Catch up before warning, because a node that is replaying its log sees outdated
+        // passwords.
         if node.catch_up().await.is_err() {
             clock.sleep(RETRY_PAUSE).await;
         } else if is_ignored(&Arc::clone(&users.borrow())) {

@@ -17,22 +17,22 @@ use std::path::{Path, PathBuf};
 
 use super::AuditLog;
 
-/// Names of keys and users are not for everybody on the machine.
+/// Only the owner may access the file, because it contains key names and user names.
 const MODE: u32 = 0o600;
 
 pub(super) struct RotatingFile {
     settings: AuditLog,
     file: File,
-    /// Whole lines that are being written.
+    /// The batch of complete lines that is being written.
     batch: Vec<u8>,
-    /// How many bytes of them are in the file.
+    /// The number of bytes of `batch` that have already been written.
     done: usize,
 }
 
 impl RotatingFile {
     pub(super) fn open(settings: AuditLog) -> io::Result<Self> {
         let mut file = open(&settings.path)?;
-        // A crash may have cut the last line. It must not spoil the next one.
+        // A crash may have truncated the last line. Terminate it, so that the next line is valid.
         if let Some(last) = file.metadata()?.len().checked_sub(1) {
             let mut byte = [0];
             File::open(&settings.path)?.read_exact_at(&mut byte, last)?;
@@ -51,7 +51,7 @@ impl RotatingFile {
         self.finish()
     }
 
-    /// Writes what is left of the last batch, and returns the number of its lines.
+    /// Writes and syncs the rest of the current batch, and returns the batch's number of lines.
     pub(super) fn finish(&mut self) -> io::Result<u64> {
         if self.batch.is_empty() {
             return Ok(0);
@@ -71,10 +71,10 @@ impl RotatingFile {
         Ok(std::mem::take(&mut self.batch).into_iter().filter(|byte| *byte == b'\n').count() as u64)
     }
 
-    /// Rotates a full file, and opens the path again if it names another file now.
+    /// Rotates the file if it is full, and reopens the path if it no longer names the open file.
     fn follow_path(&mut self) -> io::Result<()> {
         let AuditLog { path, file_bytes, old_files, .. } = &self.settings;
-        // A link, such as /dev/stdout, is not ours to rename.
+        // Never rename a symbolic link, such as /dev/stdout.
         let named = if_found(fs::symlink_metadata(path))?;
         if self.done == 0 && named.is_some_and(|it| it.is_file() && it.len() >= *file_bytes) {
             rotate(path, *old_files)?;
@@ -82,7 +82,7 @@ impl RotatingFile {
         let (named, ours) = (if_found(fs::metadata(path))?, self.file.metadata()?);
         if named.is_none_or(|named| (named.dev(), named.ino()) != (ours.dev(), ours.ino())) {
             self.file = open(path)?;
-            // The new file begins with a whole line.
+            // Repeat a partly written line, so that the new file starts with a complete line.
             let written = self.batch.get(..self.done).unwrap_or_default();
             self.done = written.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
         }
@@ -94,14 +94,15 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(MODE).open(path)
 }
 
-/// Gives each file the next number; the oldest one is replaced.
+/// Renames `<path>.N` to `<path>.N+1` and `<path>` to `<path>.1`, keeping at most `old_files`.
 fn rotate(path: &Path, old_files: u32) -> io::Result<()> {
     let numbered = |number: u32| {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".{number}"));
         PathBuf::from(name)
     };
-    // Only up to the first gap. Otherwise each repetition of a failed rotation would cost a file.
+    // Stop at the first unused number. Otherwise, each retry of a failed rotation would lose a
+    // file.
     let last = (1..old_files).find(|number| !numbered(*number).exists()).unwrap_or(old_files);
     for number in (1..last).rev() {
         fs::rename(numbered(number), numbered(number + 1))?;

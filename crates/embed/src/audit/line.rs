@@ -70,7 +70,7 @@ struct DroppedFields {
     lines: u64,
 }
 
-/// Appends the line of `record`.
+/// Appends `record` to `out` as one line of JSON.
 pub(super) fn put(out: &mut Vec<u8>, wall_ms: u64, node: &str, record: &Record, outcome: Outcome) {
     let actor = record.actor.as_ref();
     let user = actor.and_then(|actor| actor.user.as_ref());
@@ -88,7 +88,7 @@ pub(super) fn put(out: &mut Vec<u8>, wall_ms: u64, node: &str, record: &Record, 
     append(out, &Line { time: time(wall_ms), node, event: record.subject.as_str(), fields });
 }
 
-/// Appends a line that says how many `lines` are missing.
+/// Appends a `dropped` record, which reports that `lines` audit records were lost.
 pub(super) fn put_dropped(out: &mut Vec<u8>, wall_ms: u64, node: &str, lines: u64) {
     let fields = DroppedFields { lines };
     append(out, &Line { time: time(wall_ms), node, event: "dropped", fields });
@@ -99,7 +99,7 @@ fn append(out: &mut Vec<u8>, line: &impl Serialize) {
     out.push(b'\n');
 }
 
-/// As in RFC 3339.
+/// Formats a Unix time in milliseconds as an RFC 3339 timestamp in UTC.
 fn time(wall_ms: u64) -> String {
     let (date, time) = calendar::utc(wall_ms);
     format!("{date}T{time}.{:03}Z", wall_ms % 1000)

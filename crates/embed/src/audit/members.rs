@@ -11,13 +11,14 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, Error, Event, EventPlace};
 use quorate_env::Clock;
 use quorate_node::Node;
 
-/// The pause while the node takes no reader of events.
+/// The pause before retrying after the node has rejected a request for its events.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Follows the events of a node that has just started, until it stops.
+/// Returns a future that audits the node's events until the node stops. Call it right at startup.
 pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Future<Output = ()> {
-    // A node that starts applies its log again. Events without an entry have the index 0, and
-    // change no member. The shards leave out by themselves what they apply again.
+    // Skip the events of log entries that the node replays at startup. Events without an entry have
+    // index 0 and change no membership. Of these, keep the flushes in shards, because the shards
+    // already omit replayed events.
     let replayed = node.status().commit;
     let is_new =
         move |it: &&Event| it.index > replayed || (it.kind.is_flush() && !it.shards.is_empty());

@@ -9,22 +9,23 @@ use std::time::Duration;
 use quorate_api::audit::{AuditStats, Subject};
 use quorate_env::Mono;
 
-/// From this level on, the lines of writes are dropped.
+/// The queue size at which records of data writes are dropped.
 const WRITES_BYTES_MAX: usize = 8 << 20;
-/// From this level on, those of failed logins, denials and flushes are dropped.
+/// The queue size at which records of failed logins, denials and flushes are dropped.
 const REFUSALS_BYTES_MAX: usize = 10 << 20;
-/// From this level on, no administrator's request may begin.
+/// The queue size at which the node refuses new administrative requests.
 const ADMINISTRATION_BYTES_MAX: usize = 12 << 20;
-/// The rest is for requests that have begun already.
+/// The queue size at which all records are dropped. The space above `ADMINISTRATION_BYTES_MAX` is
+/// reserved for administrative requests that are already in progress.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Failed logins get one line in this time on average, and so do denials and flushes. Without a
-/// limit, a client could push the older files out within seconds.
+/// Failed logins, denials and flushes are each limited to one record per interval on average.
+/// Without a limit, a client could force the older log files out of the rotation within seconds.
 const REFUSAL_INTERVAL: Duration = Duration::from_millis(10);
-/// This many may come at once.
+/// The burst size of each rate limit for failed logins, denials and flushes.
 pub(super) const REFUSALS_BURST: u32 = 10_000;
 
-/// A token bucket, kept as the time at which it is full again.
+/// A token bucket, represented by the time at which the bucket will be full again.
 #[derive(Debug, Default)]
 struct Bucket(Mono);
 
@@ -41,7 +42,7 @@ impl Bucket {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     lines: Vec<u8>,
-    /// Dropped lines that the file does not mention yet.
+    /// The number of dropped lines that no `dropped` record has reported yet.
     unreported: u64,
     logins: Bucket,
     denials: Bucket,
@@ -50,7 +51,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Lets `write` append a line, or counts the line as dropped.
+    /// Calls `write` to append a line, or drops the line if `subject` is over its size or rate
+    /// limit.
     pub(super) fn push(&mut self, subject: Subject, now: Mono, write: impl FnOnce(&mut Vec<u8>)) {
         let level = self.lines.len();
         let fits = match subject {
@@ -72,12 +74,12 @@ impl Queue {
         }
     }
 
-    /// True if an administrator's request may begin.
+    /// Returns true if the queue has enough free space to admit a new administrative request.
     pub(super) fn has_space(&self) -> bool {
         self.lines.len() < ADMINISTRATION_BYTES_MAX
     }
 
-    /// All lines, and the number that were dropped since the last call.
+    /// Removes and returns all queued lines, and the number of lines dropped since the last call.
     pub(super) fn take(&mut self) -> (Vec<u8>, u64) {
         (std::mem::take(&mut self.lines), std::mem::take(&mut self.unreported))
     }

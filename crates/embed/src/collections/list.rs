@@ -14,7 +14,7 @@ impl Command {
         store: &Store,
         timeout: Option<Duration>,
     ) -> Result<Option<(Bytes, Bytes)>, Error> {
-        // The command waits indefinitely for 0, which an expired deadline must not request.
+        // Round up to 1 ms, because the command treats a timeout of 0 as "wait indefinitely".
         let timeout = timeout.map_or(Duration::ZERO, |time| time.max(Duration::from_millis(1)));
         let popped: Option<[Bytes; 2]> = self.number(timeout.as_secs_f64()).run(store).await?;
         Ok(popped.map(|[key, element]| (key, element)))

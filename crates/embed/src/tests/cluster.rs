@@ -36,8 +36,8 @@ fn a_one_way_cut_does_not_keep_the_rest_from_writing() {
         let others: Vec<&str> = cluster.names().filter(|name| *name != leader).collect();
         cluster.network().cut_one_way(&leader, others[0]);
         cluster.store(others[1]).timeout(LONG).set("k", "v").await.unwrap();
-        // A node that can't receive anything from the leader has no current answer, and gives none.
-        // The read lasts long enough for that node to attempt an election.
+        // A node that receives nothing from the leader must fail a read instead of returning stale
+        // data. The read lasts long enough for that node to attempt an election.
         let deaf = cluster.store(others[0]).timeout(Duration::from_secs(5));
         assert!(deaf.get("k").await.is_err());
         cluster.heal();

@@ -71,8 +71,8 @@ fn calls_on_an_ended_node_say_that_it_has_stopped() {
 #[test]
 fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
     run(async {
-        // A call starts no attempt within the node's patience of its deadline. With 3 s, even a
-        // starved node rejects the last attempt before the deadline makes its outcome unknown.
+        // No retry starts within `patience` (the wait for a leader) of the deadline. With 3 s, even
+        // a starved node rejects the last attempt before the deadline makes its outcome unknown.
         let start = Cluster::start_with(3, |builder| {
             builder.configure(|config| config.node.patience = Duration::from_secs(3))
         });

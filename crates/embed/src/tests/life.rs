@@ -170,7 +170,7 @@ fn a_member_leaves_for_good() {
         let n1 = builder("n1").bootstrap().start().await.unwrap();
         let n2 = builder("n2").join(["n1"]).start().await.unwrap();
         let n3 = builder("n3").join(["n1"]).start().await.unwrap();
-        // The first node may still be busy with n3's vote. Then the request is repeated.
+        // n1 may still be promoting n3 to a voter. In that case, the library retries the transfer.
         n3.store().timeout(LONG).transfer_leadership(Some("n2")).await.unwrap();
         n3.store()
             .wait_until(|status| status.members.iter().any(|it| it.leader && it.id == "n2"))

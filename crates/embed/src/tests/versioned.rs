@@ -14,7 +14,7 @@ use crate::versioned::{
     RangeRequest, Refusal, Versioned, Watch, WatchRequest,
 };
 
-/// Leases that no test waits for.
+/// A TTL that is long enough for a lease to outlive any test.
 const TTL: Duration = Duration::from_secs(600);
 
 async fn contenders(keys: &Versioned) -> Watch {

@@ -15,8 +15,8 @@ use crate::{Error, Store};
 
 /// The pause after a renewal that has failed.
 const RETRY: Duration = Duration::from_millis(100);
-/// Timers stand still while the machine sleeps, and a lease does not. So the clock is read this
-/// often.
+/// How often the renewal task reads the clock to detect expiry. One long timer would fire late,
+/// because timers pause while the host is suspended, but the lease keeps expiring.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// A lease that is renewed automatically, created by [`Versioned::lease`]. Dropping the last clone
@@ -26,7 +26,8 @@ pub struct Lease {
     keys: Versioned,
     id: i64,
     clock: Arc<dyn Clock>,
-    /// Until when it certainly exists. The channel is closed when it may have ended.
+    /// The time until which the lease is guaranteed to exist. The channel closes as soon as the
+    /// lease may have expired or been revoked.
     until: watch::Receiver<Mono>,
 }
 
@@ -58,7 +59,7 @@ impl Versioned {
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let ttl = i64::try_from(seconds).unwrap_or(LEASE_SECONDS_MAX + 1);
-        // An idempotency key names one write, and a lease makes many.
+        // An idempotency key identifies a single write, but a lease sends many writes.
         let keys = self.store.without_idempotency_key().versioned();
         self.on_node(move |local, _| async move {
             let clock = Arc::clone(&local.env.clock);
@@ -129,7 +130,8 @@ struct LeaseRenewer {
 }
 
 impl LeaseRenewer {
-    /// Renews the lease until it may have ended or nobody holds it, and then revokes it.
+    /// Renews the lease until it may have expired or every `Lease` clone is dropped, then revokes
+    /// it.
     async fn run(self, until: watch::Sender<Mono>) {
         let expiry = async {
             while let Some(left) = self.left(&until) {
@@ -138,7 +140,7 @@ impl LeaseRenewer {
         };
         first(first(until.closed(), expiry), self.renew(&until)).await;
         drop(until);
-        // If this fails, the lease expires by itself.
+        // If the revocation fails, the lease still expires after its TTL.
         drop(self.store.versioned().execute(&LeaseRevoke { id: self.id }).await);
     }
 
@@ -146,18 +148,20 @@ impl LeaseRenewer {
         Some(until.borrow().since(self.local.env.clock.boottime())).filter(|it| !it.is_zero())
     }
 
-    /// Returns when the lease does not exist, or a renewal is confirmed too late.
+    /// Renews the lease periodically. Returns if the lease is gone or a confirmation arrives too
+    /// late.
     async fn renew(&self, until: &watch::Sender<Mono>) {
         let call = LeaseKeepAlive { id: self.id }.call();
         loop {
             let used = self.ttl.saturating_sub(self.left(until).unwrap_or_default());
             self.local.sleep((self.ttl / 3).saturating_sub(used).max(RETRY)).await;
-            // Order matters: the cluster counts from a moment after the request was sent.
+            // Read the clock before sending, so that the local deadline is no later than the
+            // cluster's.
             let sent = self.local.env.clock.boottime();
             match self.local.call(call.clone()).await.map(LeaseKeepAlive::parse) {
                 Ok(Ok(renewed)) if renewed.ttl <= 0 || self.left(until).is_none() => return,
                 Ok(Ok(_)) => drop(until.send_replace(sent + self.ttl)),
-                // It is tried again for as long as the lease lasts.
+                // Retry a failed renewal. `run` cancels this loop when the lease may have expired.
                 Ok(Err(_)) | Err(_) => {}
             }
         }

@@ -10,7 +10,7 @@ use quorate_api::{Answer, Handle, OwnedCall};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
-/// The program that embeds a node has all rights.
+/// An in-process client of the node. It has all permissions, as the application is trusted.
 #[derive(Clone)]
 pub(crate) struct Local {
     pub(crate) env: Env,

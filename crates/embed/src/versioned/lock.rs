@@ -173,7 +173,7 @@ impl Lock {
         first(self.lease.lost(), self.deleted()).await;
     }
 
-    /// Resolves when the key is deleted, or when the node can't say that it is not.
+    /// Waits until the lock's key is deleted, or until the node can no longer rule out a deletion.
     async fn deleted(&self) {
         let (keys, mut seen) = (self.lease.keys(), self.held.revision);
         let range = KeyRange::key(self.held.key.clone());
@@ -182,13 +182,13 @@ impl Lock {
             let Ok(mut watch) = keys.watch(request.starting_at(seen + 1)).await else { return };
             loop {
                 match watch.next().await {
-                    // The lease decides how long an outage may last.
+                    // The node has no leader. Keep waiting, because the lease limits the outage.
                     Err(error) if error.kind() == ErrorKind::NotApplied => {}
                     Err(error) if error.kind() == ErrorKind::Rejected => break,
                     Ok(_) | Err(_) => return,
                 }
             }
-            // The history that was to be watched is compacted.
+            // The revisions to watch were compacted, so check directly whether the lock is held.
             let compare = vec![self.is_held()];
             match keys.execute(&super::Txn { compare, ..Default::default() }).await {
                 Ok(looked) if looked.succeeded => seen = looked.revision,

@@ -26,7 +26,7 @@ pub struct Batch {
 pub struct Watch {
     watcher: Watcher,
     progress_notify: bool,
-    /// Why it has ended.
+    /// The error that terminated the watch. Every later call to `next` returns this error.
     end: Option<Error>,
 }
 
