@@ -305,7 +305,7 @@ pub struct Group {
     starting: bool,
     /// The ticks without a leader during start-up, which the election timer has not counted yet.
     unled_ticks: usize,
-    early_order: Option<Box<handover::EarlyOrder>>,
+    early_order: Option<Box<handover::DeferredTransfer>>,
     /// The owner has a backlog of committed entries to apply, so the group accepts no new entries.
     crowded: bool,
     /// This member's share of [`UNCOMMITTED_BYTES`]. Above this limit, new proposals must wait.

@@ -169,7 +169,7 @@ impl Peers {
                         link_kind,
                     };
                     let link = link::Link::new(to, self.inbox.share());
-                    let parts = link::Parts {
+                    let parts = link::LinkContext {
                         env: self.env.clone(),
                         secret: self.secret.clone(),
                         admission: Rc::clone(&self.admission),

@@ -166,7 +166,7 @@ async fn shake(
     let said = hello.encode(&nonce);
     stream.write_all(&PEER_MAGIC).await?;
     put_message(&mut stream, &said).await?;
-    let Heard { welcome: heard, offer, proof } =
+    let HelloResponse { welcome: heard, offer, proof } =
         hear_welcome(env, secret, &mut stream, &said).await?;
     let welcome = Welcome::decode(heard.clone()).map(|(welcome, _)| welcome);
     if let Some(why) = welcome.iter().find_map(|it| hello.info.sharding.mismatch(it.info.sharding))
@@ -219,7 +219,7 @@ fn answer(
 }
 
 /// The acceptor's answer to HELLO.
-struct Heard {
+struct HelloResponse {
     welcome: Bytes,
     /// The kind of TLS credential that the acceptor will present, if it offers encryption.
     offer: Option<Shown>,
@@ -235,13 +235,13 @@ async fn hear_welcome(
     secret: &Secret,
     stream: &mut Box<dyn Stream>,
     said: &[u8],
-) -> Result<Heard, DialError> {
+) -> Result<HelloResponse, DialError> {
     let heard = async {
         let welcome = take_message(stream).await?;
         let nonce = Welcome::decode(welcome.clone()).map(|(_, nonce)| nonce);
         let offer = nonce.ok().and_then(|nonce| nonce.offer(secret, said));
         let proof = if offer.is_some() { Bytes::new() } else { take_message(stream).await? };
-        Ok::<_, io::Error>(Heard { welcome, offer, proof })
+        Ok::<_, io::Error>(HelloResponse { welcome, offer, proof })
     };
     match timeout(env, HANDSHAKE_TIME, heard).await {
         Some(Err(error)) if error.kind() != io::ErrorKind::InvalidData => Err(DialError::Io(error)),

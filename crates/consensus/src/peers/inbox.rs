@@ -20,7 +20,7 @@ const SNAPSHOT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The kind of traffic on a connection, which determines the limits that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Freight {
+pub(super) enum TrafficKind {
     /// Messages only.
     Messages,
     /// Messages and parts of snapshots.
@@ -62,7 +62,7 @@ struct State {
 
 /// One of the connections that a node has opened for a link.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Source {
+pub(super) struct ConnectionId {
     link: (NodeId, LinkKind),
     run: u64,
     number: u64,
@@ -121,25 +121,25 @@ impl Inbox {
     }
 
     /// Registers a new connection for `link` from the process `run` of node `from`.
-    pub(super) fn connect(&self, from: NodeId, run: u64, link: LinkKind) -> Source {
+    pub(super) fn connect(&self, from: NodeId, run: u64, link: LinkKind) -> ConnectionId {
         let mut state = self.0.borrow_mut();
         state.connections += 1;
-        let source = Source { link: (from, link), run, number: state.connections };
+        let source = ConnectionId { link: (from, link), run, number: state.connections };
         state.newest.insert(source.link, (run, source.number));
         source
     }
 
     /// True if the same process has opened a newer connection for the link. Frames that still
     /// arrive on `source` would be out of order.
-    pub(super) fn is_replaced(&self, source: Source) -> bool {
+    pub(super) fn is_replaced(&self, source: ConnectionId) -> bool {
         let newest = self.0.borrow().newest.get(&source.link).copied();
         newest.is_some_and(|(run, number)| run == source.run && number > source.number)
     }
 
     /// Ready when the inbox has space for more frames from a connection with this kind of traffic.
-    pub(super) fn poll_space(&self, freight: Freight, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_space(&self, freight: TrafficKind, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.borrow_mut();
-        let snapshots = freight == Freight::Snapshots;
+        let snapshots = freight == TrafficKind::Snapshots;
         if state.bytes <= state.bytes_max
             && !(snapshots && state.snapshot_bytes > state.snapshot_bytes_max)
         {
@@ -205,10 +205,10 @@ mod tests {
         let mut is_open = |freight| inbox.poll_space(freight, &mut cx).is_ready();
         inbox.push(frame(FrameKind::Snapshot, SNAPSHOT_BYTES_MAX + 1));
         assert!(inbox.pop().is_some());
-        assert!(!is_open(Freight::Snapshots), "taken, but not written yet");
-        assert!(is_open(Freight::Messages));
+        assert!(!is_open(TrafficKind::Snapshots), "taken, but not written yet");
+        assert!(is_open(TrafficKind::Messages));
         inbox.settle(SNAPSHOT_BYTES_MAX + 1);
-        assert!(is_open(Freight::Snapshots));
+        assert!(is_open(TrafficKind::Snapshots));
     }
 
     #[test]
@@ -216,8 +216,8 @@ mod tests {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         inbox.push(frame(FrameKind::Raft, WAITING_BYTES_MAX + 1));
-        assert!(inbox.poll_space(Freight::Messages, &mut cx).is_pending());
+        assert!(inbox.poll_space(TrafficKind::Messages, &mut cx).is_pending());
         assert!(inbox.pop().is_some());
-        assert!(inbox.poll_space(Freight::Messages, &mut cx).is_ready());
+        assert!(inbox.poll_space(TrafficKind::Messages, &mut cx).is_ready());
     }
 }

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::beat::Beat;
 use super::dial::{HANDSHAKE_TIME, put_message, take_message};
 use super::frame::{Deframer, TURN_BYTES_MAX};
-use super::inbox::Freight;
+use super::inbox::TrafficKind;
 use super::node_info::NodeInfo;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
@@ -47,7 +47,7 @@ pub async fn accept(
     match hello.purpose {
         Purpose::Control | Purpose::Bulk => {
             let beat = Beat::new(env, beat_every);
-            let _speaking = Speaking::of(admission, &hello.info);
+            let _speaking = ActiveSender::of(admission, &hello.info);
             if let Err(error) = read_frames(admission, inbox, &hello, beat, stream).await {
                 tracing::debug!(from = hello.info.node.0, %error, "peer connection ended");
             }
@@ -168,7 +168,7 @@ pub(super) async fn read_frames(
     let source = inbox.connect(from, hello.info.run, link);
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
-    let (freight, frame_bytes, turn_bytes) = (Freight::Messages, 0, 0);
+    let (freight, frame_bytes, turn_bytes) = (TrafficKind::Messages, 0, 0);
     let mut deframer = Deframer::default();
     let mut incoming = Incoming { stream, buffer, frame_bytes, turn_bytes, freight, beat, unsent };
     loop {
@@ -177,7 +177,7 @@ pub(super) async fn read_frames(
                 Ok(Some((kind, payload))) => {
                     incoming.frame_bytes = payload.len();
                     if kind == FrameKind::Snapshot {
-                        incoming.freight = Freight::Snapshots;
+                        incoming.freight = TrafficKind::Snapshots;
                     }
                     inbox.push(Event::Frame { from, kind, payload });
                 }
@@ -199,19 +199,19 @@ pub(super) async fn read_frames(
 }
 
 /// A guard that registers an incoming connection with [`Admission`] until it is dropped.
-struct Speaking<'a> {
+struct ActiveSender<'a> {
     admission: &'a dyn Admission,
     info: &'a NodeInfo,
 }
 
-impl<'a> Speaking<'a> {
+impl<'a> ActiveSender<'a> {
     fn of(admission: &'a dyn Admission, info: &'a NodeInfo) -> Self {
         admission.speaks(info, true);
         Self { admission, info }
     }
 }
 
-impl Drop for Speaking<'_> {
+impl Drop for ActiveSender<'_> {
     fn drop(&mut self) {
         self.admission.speaks(self.info, false);
     }
@@ -226,7 +226,7 @@ struct Incoming {
     frame_bytes: usize,
     /// The bytes read since this connection last yielded to other tasks.
     turn_bytes: usize,
-    freight: Freight,
+    freight: TrafficKind,
     beat: Beat,
     unsent: Vec<u8>,
 }

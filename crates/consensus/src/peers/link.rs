@@ -36,7 +36,7 @@ pub(super) struct Target {
 }
 
 /// The dependencies of a link's task.
-pub(super) struct Parts {
+pub(super) struct LinkContext {
     pub(super) env: Env,
     pub(super) secret: Secret,
     pub(super) admission: Rc<dyn Admission>,
@@ -115,7 +115,7 @@ impl Link {
 }
 
 /// Connects again and again until the link is closed.
-pub(super) async fn run(link: Rc<Link>, parts: Parts) {
+pub(super) async fn run(link: Rc<Link>, parts: LinkContext) {
     let mut backoff = BACKOFF_MIN;
     let mut last_error = String::new();
     let mut down_since = parts.env.clock.now();
@@ -164,7 +164,7 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
     }
 }
 
-async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialError> {
+async fn dial_once(link: &Link, parts: &LinkContext) -> Result<Box<dyn Stream>, DialError> {
     let purpose = match link.to.link_kind {
         LinkKind::Control => Purpose::Control,
         LinkKind::Bulk => Purpose::Bulk,
