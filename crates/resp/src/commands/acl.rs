@@ -22,15 +22,16 @@ use crate::replies::{Awaited, Due};
 use crate::session::Session;
 use crate::words::{is, shown};
 
-/// How often a change is tried while other clients change the same user.
+/// The maximum number of retries of ACL SETUSER while other clients change the same user.
 const TRIES_MAX: usize = 64;
-/// More users are listed by the worker: each may have thousands of rules.
+/// With more users than this, the worker thread builds the reply to ACL LIST and ACL USERS, because
+/// each user may have thousands of rules.
 const LISTED_HERE_MAX: usize = 32;
-/// The default length of a generated password.
+/// The default length of a password from ACL GENPASS, in bits.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 
-/// A user for replies. `default` is shown even before it has a record.
+/// A user as ACL commands report it. `default` is reported even if it has no stored record.
 struct Shown {
     name: Bytes,
     user: User,
@@ -43,7 +44,7 @@ impl From<&Arc<Known>> for Shown {
 }
 
 impl Session {
-    /// Subcommand and number of arguments are already checked.
+    /// Executes ACL. The caller has validated the subcommand and the argument count.
     pub(crate) fn acl(&mut self, of: Counted, args: Args<'_>) {
         let name = args.at(1).to_ascii_uppercase();
         let reply = match name.as_slice() {
@@ -86,7 +87,7 @@ impl Session {
         known.or_else(|| (name == DEFAULT_USER).then(implied))
     }
 
-    /// Answers with a line for each user, by name.
+    /// Replies with one `line` for each user, sorted by user name.
     fn list_users(&mut self, of: Counted, line: fn(&Bytes, &User) -> Bytes) {
         let (server, users) = (Rc::clone(&self.server), self.server.users());
         let implied = (!users.has_default()).then(|| self.implied_default());
@@ -105,11 +106,11 @@ impl Session {
         }
         let listing = async move { Ok(server.shared.worker.work(&*server.env.tasks, list).await) };
         self.replies.await_told((Box::pin(listing), of, self.muted));
-        // The reply may be large, and no limit counts it while it waits.
+        // Block later commands, because no memory limit counts this large reply while it is queued.
         self.blocked = Blocked::Answers;
     }
 
-    /// Works out the new rules of a user, and submits them.
+    /// Executes ACL SETUSER: computes the user's new rules, and submits them to the node.
     fn set_user(&mut self, of: Counted, args: Args<'_>) {
         let change = match self.change(args) {
             Ok(change) => change,
@@ -151,11 +152,11 @@ impl Session {
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
         self.submit(command::spec(id), words.as_args());
-        // Order matters: later commands may depend on the new rights.
+        // Order matters: later commands may depend on the new permissions.
         self.blocked = Blocked::Answers;
     }
 
-    /// The internal command that carries out an ACL SETUSER.
+    /// Builds the internal ACL.PUT command that applies an ACL SETUSER.
     fn change(&self, args: Args<'_>) -> Result<OwnedArgs, Reply> {
         let name = args.at(2);
         if !acl::is_name(name) {
@@ -181,7 +182,8 @@ impl Session {
         Ok(after.in_place_of(&before, name, users.get(name).map_or(0, |known| known.changed)))
     }
 
-    /// The answer to a change. Nil: somebody else has changed the same user meanwhile.
+    /// Handles the node's response to ACL SETUSER. Nil means that another client has changed the
+    /// same user concurrently, in which case the change is recomputed and retried.
     pub(crate) fn user_set(&mut self, of: Counted, mut request: Box<SetUser>, answer: Answer) {
         let answer = match answer {
             Ok(Reply::Nil) if request.tries < TRIES_MAX => {
@@ -260,7 +262,7 @@ fn categories(name: Option<&[u8]>) -> Reply {
     Reply::Array(found)
 }
 
-/// What ACL GETUSER shows.
+/// Builds the reply to ACL GETUSER.
 fn describe(user: &User) -> Reply {
     let bulk = |text: &str| Reply::bulk(text.as_bytes());
     let fields = |Rules { commands, keys, channels }: Rules| {

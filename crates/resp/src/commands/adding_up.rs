@@ -12,19 +12,20 @@
 use crate::commands::role::host_and_port;
 use crate::session::Session;
 
-/// The name of a second connection that Valkey Glide's client of Cluster has to each node.
+/// The client name of the extra connection that Valkey Glide's cluster client opens to each node.
 const GLIDE_CLUSTER: &str = "glide_management_connection";
 
 impl Session {
-    /// True if the client of this connection gets the subscribers from another node.
+    /// Returns true if this client gets its subscriber counts from another node, so that this node
+    /// must report no subscribers.
     pub(crate) fn counts_at_the_master(&self) -> bool {
         let (library, is_readonly) = (self.profile.library.read(), self.profile.adds_up.get());
-        // These send READONLY to all nodes but their master, which may not lead any more: without
-        // a MOVED they keep it.
+        // These libraries send READONLY to every node except their master. That node may no longer
+        // be the leader, because they keep their master until they receive MOVED.
         if ["ioredis", "iovalkey"].iter().any(|name| library.starts_with(name)) {
             return is_readonly;
         }
-        // redis-py sends READONLY to all nodes, but asks only one, which may not lead any more.
+        // redis-py sends READONLY to all nodes, but queries only one, which may be a former leader.
         if library.starts_with("redis-py") {
             return false;
         }
@@ -33,14 +34,14 @@ impl Session {
             && self.is_other_master_first()
     }
 
-    /// True if CLUSTER SLOTS begins with another node.
+    /// Returns true if the first master in CLUSTER SLOTS is another node.
     fn is_other_master_first(&self) -> bool {
         let topology = self.server.cluster_topology();
         let first = topology.masters.first();
         topology.own_group().is_some() && first.is_some_and(|master| !master.member.is_myself)
     }
 
-    /// True if a connection of this name comes from the same host.
+    /// Returns true if a connection with the client name `name` comes from this client's host.
     fn has_neighbour_called(&self, name: &str) -> bool {
         let (host, all) = (host_and_port(&self.profile.addr).0, self.server.shared.registry.all());
         all.iter().any(|it| *it.name.read() == name && host_and_port(&it.addr).0 == host)

@@ -18,7 +18,8 @@ use crate::words::is;
 /// The first word of the error after CLIENT UNBLOCK ... ERROR.
 const UNBLOCKED: &str = "UNBLOCKED";
 
-/// How long CLIENT UNBLOCK waits for its target's first attempt, and how often it checks.
+/// How long CLIENT UNBLOCK waits for the target's command to either return or block, and how often
+/// it checks.
 const FIRST_ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(30);
 const FIRST_ATTEMPT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -55,7 +56,7 @@ fn parse(command: CommandId, args: Args<'_>) -> Result<WaitArgs, Reply> {
 
 impl Session {
     pub(crate) fn wait(&mut self, command: CommandId, args: Args<'_>) -> Flow {
-        // Order matters: the index to wait for is that of the last write's answer.
+        // Order matters: WAIT needs the log index from the response to the connection's last write.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -77,9 +78,10 @@ impl Session {
         Flow::Done
     }
 
-    /// SCRIPT KILL.
+    /// Executes SCRIPT KILL or FUNCTION KILL.
     pub(crate) fn kill_script(&mut self) -> Flow {
-        // Order matters: its reply is sent as soon as it is there.
+        // Order matters: the reply bypasses the reply queue, so earlier commands must complete
+        // first.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -144,13 +146,15 @@ impl Session {
         Ok(profiles.find(|it| it.id.cast_signed() == id).map(|target| (target, how)))
     }
 
-    /// Ends this connection's WAIT or blocking command. False if the reply is still to come.
+    /// Interrupts this connection's WAIT or blocking command. Returns true if the command has
+    /// ended, and false if its reply is still pending.
     pub(crate) fn end_wait(&mut self, how: Unblocked) -> bool {
         if how == Unblocked::Close && matches!(self.blocked, Blocked::Replicas { .. }) {
             (self.blocked, self.ending) = (Blocked::No, true);
             return true;
         }
-        // What was popped for a client would be lost with its connection.
+        // Don't close while the node may have popped an element for the client, or it would be
+        // lost.
         if how == Unblocked::Close && (!self.waits_for_element() || self.node.may_be_served()) {
             return false;
         }
@@ -172,7 +176,7 @@ impl Session {
         true
     }
 
-    /// Answers a command that CLIENT UNBLOCK has ended with an error.
+    /// Sends the error reply for a command that CLIENT UNBLOCK ... ERROR has interrupted.
     pub(crate) fn tell_unblocked(&mut self) {
         self.server.counters.count_error(UNBLOCKED);
         if !self.muted {
@@ -181,15 +185,15 @@ impl Session {
         }
     }
 
-    /// Asks the leader how many replicas have the writes right now. Within EXEC, WAIT does not
-    /// wait, as in Redis.
+    /// Asks the leader how many replicas have this connection's writes right now. Within EXEC, WAIT
+    /// does not block, as in Redis.
     pub(crate) fn count_replicas(&self) -> Administering {
         let index = self.node.seen_index();
         self.server.api().administer(AdminRequest::Wait { index, replicas: 0, timeout_ms: 0 })
     }
 }
 
-/// The reply to a WAIT within EXEC.
+/// Builds the reply to a WAIT or WAITAOF within EXEC from the replica `count`.
 pub(crate) fn counted(command: CommandId, args: Args<'_>, count: i64) -> Reply {
     match parse(command, args) {
         Err(reply) => reply,
@@ -197,8 +201,8 @@ pub(crate) fn counted(command: CommandId, args: Args<'_>, count: i64) -> Reply {
     }
 }
 
-/// The reply of `command` with this count of `replicas`. WAITAOF first says that the writes are on
-/// the disk, which is true of every write that was answered.
+/// Builds the reply to WAIT or WAITAOF from the count of `replicas`. The first element for WAITAOF
+/// is always 1, because every acknowledged write is on disk.
 pub(crate) fn shaped(command: CommandId, replicas: Reply) -> Reply {
     match (command, replicas) {
         (CommandId::Waitaof, count @ Reply::Int(_)) => Reply::Array(vec![Reply::Int(1), count]),

@@ -55,7 +55,7 @@ impl Session {
         known.map_or(self.server.password.is_none(), |known| known.user.has_no_password())
     }
 
-    /// Authenticates for `command`; `Reply::Ok`, or why not.
+    /// Logs the client in for `command` (AUTH or HELLO). Returns `Reply::Ok` or a WRONGPASS error.
     pub(crate) fn prove(&mut self, command: &[u8], user: &[u8], password: &[u8]) -> Reply {
         let Some(caller) = self.server.logins.named(&self.server.users(), user, password) else {
             tracing::debug!(addr = %self.profile.addr, "wrong user name or password");

@@ -15,7 +15,7 @@ use crate::registry::Profile;
 use crate::session::{Replying, Session};
 use crate::words::{is, shown};
 
-/// A name that fits into a line of CLIENT LIST.
+/// Validates a client name, which must not contain characters that would break CLIENT LIST.
 pub(crate) fn name(argument: &[u8]) -> Result<String, Reply> {
     plain("Client names", argument)
 }
@@ -34,7 +34,7 @@ fn bulk_or_nil(text: &str) -> Reply {
 }
 
 impl Session {
-    /// Subcommand and number of arguments are already checked.
+    /// Executes CLIENT. The caller has validated the subcommand and the argument count.
     pub(crate) fn client(&mut self, args: Args<'_>) -> Reply {
         let result = match args.at(1).to_ascii_uppercase().as_slice() {
             b"ID" => Ok(Reply::Int(self.profile.id.cast_signed())),
@@ -195,7 +195,7 @@ impl Session {
             }
             count += 1;
             if is_me {
-                // The reply must still be sent.
+                // Close this connection only after the reply to CLIENT KILL has been sent.
                 self.ending = true;
             } else {
                 profile.kill();
@@ -215,13 +215,13 @@ fn on_or_off(argument: &[u8]) -> Result<bool, Reply> {
     }
 }
 
-/// The type of a client.
+/// The TYPE filter of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientKind {
     Normal,
-    /// It has subscriptions.
+    /// A client with at least one subscription.
     PubSub,
-    /// Accepted, but matches nothing: members are not clients.
+    /// MASTER, SLAVE or REPLICA. Matches no connection, because cluster members are not clients.
     Replica,
 }
 
@@ -243,7 +243,7 @@ fn kind(argument: &[u8]) -> Result<ClientKind, Reply> {
     }
 }
 
-/// Which connections CLIENT KILL means.
+/// The conditions that select the connections for CLIENT KILL.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<u64>,

@@ -17,7 +17,8 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::words::{is, shown};
 
-/// Clients look for Redis' words in it, to learn that they should use their plain mode.
+/// The error for CLUSTER without cluster mode. Clients match the wording of Redis in this text, and
+/// then fall back to standalone mode.
 const DISABLED: &str =
     "This instance has cluster support disabled; start the nodes with the setting cluster-mode";
 
@@ -40,7 +41,7 @@ impl Server {
 }
 
 impl Session {
-    /// CLUSTER; subcommand and number of arguments are already checked.
+    /// Executes CLUSTER. The caller has validated the subcommand and the argument count.
     pub(crate) fn cluster(&self, args: Args<'_>) -> Reply {
         let asks = |name| is(args.at(1), name);
         if !self.server.is_cluster_mode {
@@ -77,13 +78,13 @@ impl Session {
         }
     }
 
-    /// True for a CLUSTER command that reads the data.
+    /// Returns true for COUNTKEYSINSLOT and GETKEYSINSLOT in cluster mode, which read stored data.
     pub(crate) fn asks_for_keys(&self, args: Args<'_>) -> bool {
         self.server.is_cluster_mode
             && (is(args.at(1), "COUNTKEYSINSLOT") || is(args.at(1), "GETKEYSINSLOT"))
     }
 
-    /// Hands such a command to the node.
+    /// Submits CLUSTER COUNTKEYSINSLOT or GETKEYSINSLOT to the node.
     pub(crate) fn ask_for_keys(&mut self, of: Counted, args: Args<'_>) {
         let counts = is(args.at(1), "COUNTKEYSINSLOT");
         let spec = command::spec(if counts { Id::SlotCount } else { Id::SlotKeys });
@@ -130,8 +131,8 @@ fn info(topology: &Topology) -> Reply {
     text(format!("cluster_state:{state}\r\n{}", lines.concat()))
 }
 
-/// CLUSTER SLOTS. It must have all members that can serve, because some clients forget the
-/// addresses that they began with.
+/// Builds the reply to CLUSTER SLOTS. The reply must list every member that can serve requests,
+/// because some clients forget their seed addresses.
 fn slots(masters: &[Master]) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);

@@ -9,7 +9,7 @@ use crate::commands::{help, syntax};
 use crate::family;
 use crate::words::{fits_name, is};
 
-/// Subcommand and number of arguments are already checked.
+/// Executes COMMAND. The caller has validated the subcommand and the argument count.
 pub(crate) fn command(args: Args<'_>) -> Reply {
     let name = args.at(1).to_ascii_uppercase();
     match name.as_slice() {
@@ -24,7 +24,8 @@ pub(crate) fn command(args: Args<'_>) -> Reply {
         b"GETKEYS" => keys(args, |key, _| key).unwrap_or_else(|reply| reply),
         b"GETKEYSANDFLAGS" => {
             let with_flags = |key, uses: &'static str| {
-                // The arguments are known here, so the flags are not variable any more.
+                // Omit `variable_flags`, because the actual arguments determine the key's flags
+                // here.
                 Reply::Array(vec![key, key_flags(uses.trim_end_matches(" variable_flags"))])
             };
             keys(args, with_flags).unwrap_or_else(|reply| reply)
@@ -41,12 +42,12 @@ fn simple(text: impl Into<std::borrow::Cow<'static, str>>) -> Reply {
     Reply::Simple(text.into())
 }
 
-/// A row that a client may ask for.
+/// Looks up a command by name, excluding internal commands.
 fn public(name: &[u8]) -> Option<&'static Spec> {
     command::lookup(name).filter(|spec| !spec.flags.has(Flags::INTERNAL))
 }
 
-/// `config|get`.
+/// Looks up a subcommand by its full name, such as `config|get`.
 fn subcommand(name: &[u8]) -> Option<&'static Subcommand> {
     let bar = name.iter().position(|byte| *byte == b'|')?;
     let spec = public(name.get(..bar)?)?;
@@ -113,7 +114,7 @@ impl Entry {
         flags(self.flags).chain(movable)
     }
 
-    /// The ten fields of COMMAND INFO.
+    /// Builds the ten fields that COMMAND INFO returns for this command.
     fn info(&self) -> Reply {
         let number = |number: i32| Reply::Int(i64::from(number));
         Reply::Array(vec![
@@ -137,7 +138,8 @@ impl Entry {
         match self.uses {
             [] => Vec::new(),
             [uses, rest @ ..] if self.flags.has(Flags::SEEKS) => {
-                // The keys that the command finds by itself, and one whose position is not fixed.
+                // SORT also reads keys that it derives from BY and GET patterns, and its STORE key
+                // has no fixed position.
                 let found = std::iter::once(unknown_key_spec("RO access"));
                 let stored = rest.iter().map(|uses| unknown_key_spec(uses));
                 std::iter::once(key_spec(one(first), uses)).chain(found).chain(stored).collect()
@@ -154,7 +156,7 @@ impl Entry {
                 vec![key_spec(one(first), uses), key_spec(behind, others)]
             }
             uses => {
-                // The last use applies to all further keys.
+                // The last item of `uses` applies to all remaining keys.
                 let others = uses.len() - 1;
                 let keys = |nth| if nth == others { self.keys.last } else { 0 };
                 let spec = |(nth, (at, uses)): (usize, (i32, &&'static str))| {
@@ -168,7 +170,7 @@ impl Entry {
 }
 
 fn flags(flags: Flags) -> impl Iterator<Item = &'static str> {
-    // A script has no such flags: the commands that it calls have them.
+    // A command that runs a script does not report `write`; the commands that the script calls do.
     let writes = if flags.has(Flags::TRIED) { Flags::NONE } else { Flags::WRITE };
     let names = [
         (writes, "write"),
@@ -192,7 +194,7 @@ fn flags(flags: Flags) -> impl Iterator<Item = &'static str> {
     names.into_iter().filter(move |(flag, _)| flags.has(*flag)).map(|(_, name)| name)
 }
 
-/// How a command uses a key.
+/// Converts key specification flags, such as `RW access update`, into a set reply.
 fn key_flags(uses: &'static str) -> Reply {
     Reply::Set(uses.split(' ').map(simple).collect())
 }
@@ -253,7 +255,7 @@ fn docs(args: Args<'_>) -> Reply {
     Reply::Map(args.iter_from(2).filter_map(by_name).collect())
 }
 
-/// A name and its documentation.
+/// Returns a command's name and its documentation map for COMMAND DOCS.
 fn doc(spec: &'static Spec) -> (Reply, Reply) {
     let mut map = doc_fields(spec, spec.summary, spec.since, spec.syntax);
     let rows: Vec<_> = subcommands::of(spec.id).map(subcommand_doc).collect();
@@ -289,11 +291,11 @@ fn doc_fields(spec: &Spec, summary: &str, since: &str, syntax: &str) -> Vec<(Rep
 
 /// The filter of COMMAND LIST.
 enum Filter<'a> {
-    /// All of them.
+    /// No filter, so every command matches.
     None,
     Pattern(&'a [u8]),
     Category(&'a [u8]),
-    /// There are no modules.
+    /// Matches nothing, because no command belongs to a module.
     Module,
 }
 
@@ -326,7 +328,8 @@ fn list(args: Args<'_>) -> Result<Reply, Reply> {
     Ok(Reply::Array(found))
 }
 
-/// The keys of the command that begins at argument 2.
+/// Implements COMMAND GETKEYS and GETKEYSANDFLAGS for the command that begins at argument 2. `one`
+/// builds the reply element for a key and its flags.
 fn keys(args: Args<'_>, one: impl Fn(Reply, &'static str) -> Reply) -> Result<Reply, Reply> {
     let spec = public(args.at(2)).ok_or_else(|| Reply::err("Invalid command specified"))?;
     let words = OwnedArgs::new(args.iter_from(2));

@@ -14,7 +14,7 @@ use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
 
-/// A setting, and the older name that Redis still knows for it.
+/// The name of a setting, and the older alias that Redis still accepts for it.
 const ALIAS: (&str, &str) = ("busy-reply-threshold", "lua-time-limit");
 
 /// True for a CONFIG SET that applies to all nodes.
@@ -35,7 +35,7 @@ fn sets_key_events(args: Args<'_>) -> bool {
 type Pair = (String, String);
 
 impl Session {
-    /// Subcommand and number of arguments are already checked.
+    /// Executes CONFIG. The caller has validated the subcommand and the argument count.
     pub(crate) fn config(&self, args: Args<'_>) -> Reply {
         if is(args.at(1), "GET") {
             self.config_get(args)
@@ -54,7 +54,7 @@ impl Session {
         }
     }
 
-    /// CONFIG SET of a setting that all nodes share. It goes through the log.
+    /// Executes CONFIG SET for a cluster-wide setting, which is replicated through the Raft log.
     pub(crate) fn set_shared(&mut self, of: Counted, args: Args<'_>) {
         if sets_key_events(args) {
             self.set_key_events(of, args);
@@ -63,7 +63,8 @@ impl Session {
         }
     }
 
-    /// This node's own settings beside them, such as `maxmemory`, are changed at once.
+    /// Submits the cluster-wide eviction settings in a CONFIG SET. Per-node settings in the same
+    /// command, such as `maxmemory`, are changed immediately.
     fn set_eviction(&mut self, of: Counted, args: Args<'_>) -> Result<(), Reply> {
         let spec = command::spec(CommandId::EvictionSet);
         let pairs = self.pairs(args)?;
@@ -85,7 +86,7 @@ impl Session {
         Ok(())
     }
 
-    /// Refuses `pairs` for this `reason` if they change a setting of eviction.
+    /// Returns an error with `reason` if `pairs` would change an eviction setting.
     fn keeps_eviction(&self, pairs: &[Pair], reason: &str) -> Result<(), Reply> {
         for (name, value) in pairs.iter().filter(|(name, _)| is_of_eviction(name)) {
             let present = self.server.api().status().eviction;
@@ -106,7 +107,7 @@ impl Session {
     ) {
         self.submit(spec, args.as_args());
         self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
-        // Order matters: the next command may ask for the setting.
+        // Order matters: the next command may read the setting.
         self.blocked = Blocked::Answers;
     }
 
@@ -115,7 +116,7 @@ impl Session {
             let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));
         };
-        // Below format 2 the node refuses the command itself.
+        // If the cluster's format version is below 2, the node itself refuses the command.
         if events.format() > self.format().max(2) {
             let reason = "the classes n, o and c need version 0.3.0 on all members";
             return self.reply(failed(settings::KEY_EVENTS, reason));
@@ -129,7 +130,8 @@ impl Session {
         self.submit_setting(of, record, spec, &OwnedArgs::new([spec.name, &events.to_string()]));
     }
 
-    /// Begins the line in the audit log. No setting that can be changed is a secret.
+    /// Opens the audit record for a CONFIG SET. The record includes the values, because no
+    /// changeable setting is a secret.
     fn begin_record(&self, pairs: &[Pair]) -> Result<OpenRecord, Reply> {
         let record = self.server.audit.begin(|| {
             let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
@@ -141,7 +143,7 @@ impl Session {
         record.map_err(|error| Reply::err(format!("CONFIG SET failed - {error}")))
     }
 
-    /// The leader that this node follows, as `replicaof` shows it.
+    /// Returns the value of `replicaof`: the leader's host and port, or nothing on a primary.
     fn followed(&self) -> String {
         let status = self.server.api().status();
         if status.is_always_primary || status.role == Role::Leader {
@@ -210,7 +212,8 @@ impl Session {
         Ok(record)
     }
 
-    /// Names and values, checked as far as that is possible before anything is changed.
+    /// Parses the names and values of CONFIG SET, and validates them as far as is possible without
+    /// changing anything.
     fn pairs(&self, args: Args<'_>) -> Result<Vec<Pair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
@@ -246,7 +249,8 @@ impl Session {
                 let possible = EvictionSettings::default().set(&text, value);
                 possible.map_err(|reason| failed(&text, &reason))?;
             } else if let Some(setting) = known.filter(|setting| setting.change.is_none())
-                // Tools set what they rely on (`appendonly yes`). The present value is no error.
+                // Accept the current value of an immutable setting, because tools set values that
+                // they rely on, such as `appendonly yes`.
                 && !setting.value.eq_ignore_ascii_case(value)
             {
                 let why = settings::why_fixed(&text);

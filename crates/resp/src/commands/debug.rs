@@ -12,19 +12,19 @@ use crate::error;
 use crate::session::{Flow, Session};
 use crate::words::{is, shown};
 
-/// A day. The limit also prevents an overflow.
+/// The longest DEBUG SLEEP, one day. The limit also prevents an overflow.
 const SLEEP_SECONDS_MAX: f64 = 86_400.0;
 
 /// The error of DEBUG PROTOCOL for an unknown type.
 const NO_TYPE: &str = "Wrong protocol type name. Please use one of the following: \
     string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";
 
-/// A subcommand that can be executed.
+/// A parsed DEBUG subcommand.
 enum Parsed<'a> {
     Sleep(Duration),
-    /// An error of the client's choice.
+    /// DEBUG ERROR, with the error text to return.
     Error(&'a [u8]),
-    /// A sample of this type.
+    /// DEBUG PROTOCOL, with the name of the RESP type for which to return a sample value.
     Protocol(&'a [u8]),
     Reply(Reply),
 }
@@ -53,7 +53,8 @@ fn parse(args: Args<'_>) -> Parsed<'_> {
     Parsed::Sleep(Duration::from_secs_f64(seconds))
 }
 
-/// A sample of a type. [`Reply`] lacks three of the types, because no command returns them.
+/// Encodes the sample value of DEBUG PROTOCOL for the type `kind`. [`Reply`] cannot represent big
+/// numbers, attributes or pushes, because no other command returns them.
 #[expect(clippy::approx_constant, reason = "the sample is that of Redis")]
 fn put_sample(out: &mut Vec<u8>, protocol: Protocol, kind: &[u8]) {
     let three = || (0..3).map(Reply::Int);
@@ -115,7 +116,7 @@ impl Session {
         Flow::Done
     }
 
-    /// Within EXEC: the delay follows the reply.
+    /// Executes DEBUG within EXEC. SLEEP replies immediately, and delays the commands after EXEC.
     pub(crate) fn debug_within_transaction(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
             Parsed::Reply(reply) => reply,

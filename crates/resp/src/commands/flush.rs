@@ -16,8 +16,8 @@ use crate::calls::Counted;
 use crate::replies::{Awaited, Due};
 use crate::session::Session;
 
-/// True if a plain flush must follow: a watch was already broken, or the flush is for all shards
-/// and so can't be in a transaction.
+/// Returns true if the flush must be resubmitted without the transaction: either a watched key had
+/// already changed, or the flush covers all shards and so can't be in a transaction.
 fn is_left_undone(reply: &Reply) -> bool {
     matches!(reply, Reply::NilArray) || matches!(reply, Reply::Error(it) if is_cross_slot(it))
 }
@@ -45,7 +45,7 @@ impl Session {
         self.blocked = Blocked::Answers;
     }
 
-    /// The answer to that transaction.
+    /// Handles the response to the transaction that `flush_watched` has submitted.
     pub(crate) fn flushed(&mut self, of: Counted, call: &OwnedCall, answer: Answer) {
         let answer = match answer {
             Ok(Reply::Array(replies)) => {

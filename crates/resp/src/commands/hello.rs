@@ -8,7 +8,7 @@ use crate::encode::Protocol;
 use crate::session::{Flow, Replying, Session};
 use crate::words::{is, shown};
 
-/// The version of Redis by which clients detect features.
+/// The Redis version that the server reports, which clients use to detect features.
 pub(crate) const REDIS_VERSION: &str = quorate_api::status::REDIS_VERSION;
 
 /// The arguments of HELLO.
@@ -62,7 +62,7 @@ fn parse<'a>(args: Args<'a>) -> Result<HelloArgs<'a>, Reply> {
 
 impl Session {
     pub(crate) fn hello(&mut self, args: Args<'_>) -> Flow {
-        // Order matters: earlier answers are still in the earlier protocol.
+        // Order matters: the replies to earlier commands must be encoded in the previous protocol.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -79,13 +79,13 @@ impl Session {
         }
     }
 
-    /// True for a HELLO that would make this connection speak the other protocol.
+    /// Returns true if this HELLO would switch the connection between RESP2 and RESP3.
     pub(crate) fn switches_protocol(&self, args: Args<'_>) -> bool {
         parse(args).is_ok_and(|hello| hello.protocol.is_some_and(|it| it != self.replies.protocol))
     }
 
     fn grant(&mut self, hello: &HelloArgs<'_>) -> Reply {
-        // First, because a HELLO that fails must not log the client in.
+        // Validate the name first, because a HELLO that fails must not log the client in.
         let name = match hello.name.map(client::name).transpose() {
             Ok(name) => name,
             Err(reply) => return reply,
@@ -117,8 +117,8 @@ impl Session {
         let is_master = self.server.replicas(&self.server.api().status()).is_some();
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
-        // Order matters: in RESP2 this is a flat list, and clients know Redis' fields by their
-        // places.
+        // Order matters: in RESP2 this map is a flat array, and clients find the Redis fields by
+        // position.
         Reply::Map(vec![
             field("server", bulk("redis")),
             field("version", bulk(REDIS_VERSION)),
@@ -155,7 +155,7 @@ impl Session {
         Flow::Done
     }
 
-    /// QUIT: everything is answered, then the connection is closed.
+    /// Executes QUIT. The connection closes after all pending replies have been sent.
     pub(crate) fn quit(&mut self) {
         self.reply(Reply::Ok);
         self.ending = true;

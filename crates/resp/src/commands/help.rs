@@ -6,7 +6,7 @@ use quorate_api::{Reply, command};
 
 use crate::commands::subcommands;
 
-/// `CONTAINER HELP`, in the form in which Redis gives it.
+/// Builds the reply to the HELP subcommand of `container`, such as CLIENT, in the format of Redis.
 pub(crate) fn help(container: &'static str) -> Reply {
     let mut lines: Vec<Cow<'static, str>> = vec![
         format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:").into(),

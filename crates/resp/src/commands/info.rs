@@ -28,12 +28,12 @@ use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
 
-/// The input of all sections.
+/// The data from which the sections of one INFO reply are built.
 struct Facts<'a> {
     session: &'a Session,
     status: Status,
     stats: Stats,
-    /// `None` unless this node has a process of its own.
+    /// The process's resource usage. `None` unless this node runs in a process of its own.
     usage: Option<Usage>,
 }
 
@@ -65,8 +65,9 @@ const SECTIONS: [(&str, Section); 18] = [
 /// As in Redis, these sections are shown only by name or with `all`.
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
-/// These are shown only by name. Tools take a server that has the first for a sentinel without
-/// data, the second repeats names of other sections, and the others may be long.
+/// INFO shows these sections only if the client names them. Tools mistake a server that reports
+/// `Sentinel` for a sentinel without data, `Metrics` repeats field names of other sections, and
+/// `Shards` and `Load` may be long.
 const BY_NAME: [&str; 4] = ["Sentinel", "Metrics", "Shards", "Load"];
 
 /// Lines of the form `name:value`.
@@ -105,8 +106,8 @@ impl Lines {
 
 impl Session {
     pub(crate) fn info(&self, args: Args<'_>) -> Reply {
-        // Ray sends exactly these bytes, and follows sentinels until a server replies with nothing.
-        // Monitoring scripts that ask for `sentinel` still get the section.
+        // Ray sends exactly `INFO SENTINEL`, and treats any server with a non-empty reply as a
+        // sentinel. Monitoring scripts that ask for `sentinel` in lower case still get the section.
         if args.len() == 2 && args.at(1) == b"SENTINEL" {
             return text(String::new());
         }
@@ -195,7 +196,7 @@ fn clients(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("total_watched_keys", watched);
 }
 
-/// Bytes as Redis shows them to humans.
+/// Formats a size like the `*_human` fields of Redis, for example `1.50K`.
 pub(super) fn human(bytes: u64) -> String {
     let (mut whole, mut hundredths, mut unit) = (bytes, 0, 'B');
     for next in ['K', 'M', 'G', 'T'] {
@@ -208,7 +209,7 @@ pub(super) fn human(bytes: u64) -> String {
     if unit == 'B' { format!("{whole}B") } else { format!("{whole}.{hundredths:02}{unit}") }
 }
 
-/// A share as Redis shows it.
+/// Formats `part / whole` as a percentage with two decimals, as Redis does.
 fn percent(part: u64, whole: u64) -> String {
     let hundredths = u128::from(part) * 10_000 / u128::from(whole.max(1));
     format!("{}.{:02}%", hundredths / 100, hundredths % 100)
@@ -224,7 +225,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     if let Some(usage) = &facts.usage {
         lines.put("used_memory_rss", usage.resident_bytes);
         lines.put("used_memory_rss_human", human(usage.resident_bytes));
-        // The engine does not track its peak. That of the process is at least as high.
+        // The storage engine does not track its peak usage. The process's peak is at least as high.
         let peak = usage.resident_bytes_peak.max(used);
         lines.put("used_memory_peak", peak);
         lines.put("used_memory_peak_human", human(peak));
@@ -250,7 +251,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
         let (whole, part) = (hundredths / 100, hundredths % 100);
         lines.put("mem_fragmentation_ratio", format_args!("{whole}.{part:02}"));
     }
-    // Unread replies, without the small buffer that every connection has.
+    // The memory of client buffers, excluding the small buffer that every connection has.
     lines.put("mem_clients_normal", facts.session.server.shared.pool.used());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
     lines.put_counters_since_reset(facts, Category::Memory);
@@ -258,7 +259,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("engine", facts.status.engine);
 }
 
-/// The processor time of the process. The section is left out if that is not known.
+/// Writes the CPU time of the process. The section is empty if that time is unknown.
 fn cpu(facts: &Facts<'_>, lines: &mut Lines) {
     let Some(usage) = &facts.usage else { return };
     let parts = [
@@ -388,7 +389,7 @@ fn errorstats(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(facts.session.server.is_cluster_mode));
-    // `quorate import` divides its keys by this.
+    // `quorate import` uses these slot ranges to group its keys by shard.
     let slots = Vec::from_iter(facts.status.shards.iter().map(|shard| shard.slots.to_string()));
     if !slots.is_empty() {
         lines.put("shard_slots", slots.join(" "));
@@ -543,7 +544,7 @@ fn members(lines: &mut Lines, status: &Status) {
     }
 }
 
-/// All that `/metrics` has. The samples of a figure with labels are numbered.
+/// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
 fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
     let shows_users = Sight::of(&facts.session.access).has(Kind::Users);
     for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {

@@ -11,8 +11,8 @@ use crate::diagnostics::spikes::History;
 use crate::session::Session;
 use crate::words::{is, shown};
 
-/// What LATENCY DOCTOR looks at: a figure, what it is, the milliseconds from which its 99th
-/// percentile is high, and what to do then.
+/// The metrics that LATENCY DOCTOR examines. Each row contains a metric's name, its description,
+/// the threshold in milliseconds for its 99th percentile, and the advice to show at that threshold.
 const EXAMINED: [(&str, &str, u64, &str); 4] = [
     (FSYNC, "an fsync of the log", 50, "Every write waits for an fsync. Use a faster disk."),
     (ROUND_TRIP, "a round trip to", 50, "The link is slow, or one of the two nodes is busy."),
@@ -23,7 +23,7 @@ const EXAMINED: [(&str, &str, u64, &str); 4] = [
 const GRAPH_LINES: u64 = 6;
 
 impl Session {
-    /// Subcommand and number of arguments are already checked.
+    /// Executes LATENCY. The caller has validated the subcommand and the argument count.
     pub(crate) fn latency(&mut self, args: Args<'_>) -> Reply {
         let subcommand = args.at(1);
         if is(subcommand, "HISTOGRAM") {
@@ -111,7 +111,7 @@ fn latest(name: &str, History { samples, worst_ms }: &History) -> Reply {
     Reply::Array(vec![Reply::bulk(name.as_bytes()), number(at_s), number(ms), number(*worst_ms)])
 }
 
-/// As in Redis, a bucket is left out if it adds nothing to the one before it.
+/// Builds one command's entry for LATENCY HISTOGRAM. As in Redis, empty buckets are omitted.
 fn distribution(histogram: &Histogram) -> Reply {
     let mut before = 0;
     let buckets = histogram.cumulative();
@@ -120,7 +120,7 @@ fn distribution(histogram: &Histogram) -> Reply {
     named([("calls", number(histogram.count())), ("histogram_usec", Reply::Map(buckets.collect()))])
 }
 
-/// A column for each spike, the oldest on the left.
+/// Draws LATENCY GRAPH, with one column for each spike and the oldest spike on the left.
 fn graph(name: &str, History { samples, worst_ms }: &History) -> String {
     let all = || samples.iter().map(|(_, ms)| *ms);
     let (high, low) = (all().max().unwrap_or_default(), all().min().unwrap_or_default());

@@ -7,7 +7,7 @@ use crate::commands::{named, number, text};
 use crate::session::Session;
 use crate::words::is;
 
-/// A process that has less than this is not worth a word.
+/// MEMORY DOCTOR does not report unread replies or unfreed data below this size.
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// `part` / `whole` * `scale`, with two decimals.
@@ -26,7 +26,7 @@ impl Session {
         }
     }
 
-    /// The fields of Redis that have a meaning here, with the values of INFO.
+    /// Builds MEMORY STATS from the Redis fields that apply to Quorate. The values match INFO.
     fn memory_stats(&self, status: &Status) -> Reply {
         let (used, usage) = (status.engine_memory_bytes, self.server.env.tasks.usage());
         let dataset = status.engine_payload_bytes.min(used);

@@ -9,7 +9,7 @@ use crate::session::{Flow, Session};
 
 impl Session {
     pub(crate) fn monitor(&mut self) -> Flow {
-        // Order matters: no line may overtake the reply.
+        // Order matters: no monitored command may be sent before the reply to MONITOR.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -27,7 +27,8 @@ impl Session {
         Flow::Done
     }
 
-    /// Moves a monitor's lines to the output. True if some wait until the client has read.
+    /// Moves a monitor's lines to the output buffer. Returns true if lines remain queued until the
+    /// client has read more output.
     #[inline]
     pub(crate) fn move_monitored(&mut self) -> bool {
         self.feed.is_some() && self.move_lines()
@@ -39,7 +40,7 @@ impl Session {
         let is_denied =
             !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some();
         if is_denied || self.feed.as_ref().is_some_and(|it| it.sight != Sight::of(&self.access)) {
-            // Its rights have changed.
+            // The user's permissions have changed since MONITOR started, so close the connection.
             (self.feed, self.ending) = (None, true);
         }
         let Some(feed) = self.feed.as_ref().filter(|it| !it.lines.lock().is_empty()) else {

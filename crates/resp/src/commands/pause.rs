@@ -14,7 +14,7 @@ use crate::decode::integer;
 use crate::session::Session;
 use crate::words::is;
 
-/// A year. The limit also prevents an overflow.
+/// The longest CLIENT PAUSE, one year. The limit also prevents an overflow.
 const PAUSE_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
 
 impl Session {
@@ -34,7 +34,7 @@ impl Session {
         let now = self.server.env.clock.now();
         let mut pause =
             Pause { until: now + Duration::from_millis(timeout.min(PAUSE_MS_MAX)), writes_only };
-        // As Redis: a second one can only prolong the first, or make it stricter.
+        // As in Redis, a second pause can only extend the active pause, or make it stricter.
         if let Some(old) = self.server.pause.get().filter(|old| old.until > now) {
             pause.until = pause.until.max(old.until);
             pause.writes_only &= old.writes_only;
@@ -50,7 +50,7 @@ impl Session {
         Reply::Ok
     }
 
-    /// True when a command must wait for the end of `pause`; the connection waits then.
+    /// Blocks the connection and returns true if the command must wait for the end of `pause`.
     pub(crate) fn is_paused(
         &mut self,
         pause: Pause,
@@ -63,11 +63,12 @@ impl Session {
             return false;
         }
         let Some(spec) = found.filter(|_| self.access.is_known()) else { return false };
-        // A command with wrong arguments is answered at once.
+        // A command with invalid arguments receives its error immediately.
         if subcommands::check(spec, args).1.is_err() {
             return false;
         }
-        // As in Redis, although SCRIPT LOAD enters the log here and PFCOUNT does not.
+        // Classify writes as Redis does, although Quorate writes SCRIPT LOAD to the Raft log and
+        // does not write PFCOUNT.
         let may_write = |spec: &Spec, args: Args<'_>| match spec.id {
             CommandId::Publish | CommandId::Spublish | CommandId::Pfcount => true,
             CommandId::Script | CommandId::Function => {
@@ -76,8 +77,8 @@ impl Session {
             _ => spec.flags.has(Flags::WRITE) && !self.server.api().is_read_only_script(spec, args),
         };
         let waits = match spec.id {
-            // Unlike in Redis, this does not wait. Otherwise nobody could end a pause of all
-            // commands.
+            // Unlike in Redis, CLIENT UNPAUSE is never paused. Otherwise nobody could end a pause
+            // of all commands.
             CommandId::Client if is(args.at(1), "UNPAUSE") => false,
             _ if !pause.writes_only => true,
             CommandId::Exec => self.multi.as_ref().is_some_and(|multi| multi.has(may_write)),

@@ -21,13 +21,14 @@ use crate::subscribing::Direction;
 use crate::transaction::Splice;
 use crate::words::{is, shown};
 
-/// The replies of a transaction that the channels still owe, with their positions.
+/// The pending replies to a transaction's pub/sub commands, with their positions in EXEC's reply.
 pub(crate) type Missing = Vec<(usize, Telling)>;
 
-/// The size of a confirmation without the name.
+/// The estimated size of a subscription confirmation, excluding the channel name.
 const CONFIRMATION_BYTES: usize = 64;
-/// This many bytes of a payload count as one copy, so that a publisher's turn ends after 64 KiB.
-/// Longer turns would let a few publishers fill a subscriber's queue before its next turn.
+/// This many payload bytes count as one delivery, so that a publisher yields after 64 KiB.
+/// Otherwise a few publishers could fill a subscriber's queue before the subscriber is polled
+/// again.
 const BYTES_PER_COPY: usize = 64 * 1024 / TURN_COPIES_MAX;
 
 /// The kind of topic that a command subscribes to or unsubscribes from.
@@ -39,7 +40,7 @@ fn kind(id: Id) -> TopicKind {
     }
 }
 
-/// A failure as one of the replies of a transaction.
+/// Converts a failure into an error reply, which can be an element of EXEC's reply.
 pub(super) fn within_transaction(answer: Answer) -> Reply {
     answer.unwrap_or_else(|failure| {
         let (word, text) = error::failure(&failure);
@@ -47,7 +48,7 @@ pub(super) fn within_transaction(answer: Answer) -> Reply {
     })
 }
 
-/// The message of a PUBLISH or SPUBLISH.
+/// Builds the message of a PUBLISH or SPUBLISH, and validates the channel name.
 fn message(spec: &Spec, args: Args<'_>) -> Result<Message, Reply> {
     let topic = Topic::named(kind(spec.id), args.at(1)).map_err(Reply::err)?;
     topic.check_publishing().map_err(Reply::err)?;
@@ -107,7 +108,7 @@ impl Session {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        // Order matters: waiting messages come before the confirmation, if the output has space.
+        // Order matters: queued messages precede the confirmation, if the output buffer has space.
         self.move_messages();
         self.begin_subscribing(spec, kind(spec.id), args, Direction::Unsubscribe);
         Flow::Done
@@ -152,7 +153,8 @@ impl Session {
         told
     }
 
-    /// Answers the current command, now or in its turn.
+    /// Replies to the current command with the result of a pub/sub operation, which may be
+    /// deferred.
     fn tell(&mut self, of: Counted, told: Told) {
         match told {
             Told::Now(Ok(reply)) => self.reply(reply),
@@ -161,8 +163,8 @@ impl Session {
         }
     }
 
-    /// Publishes a message that has waited for earlier commands, or takes an answer that the
-    /// channels owe: whichever is next.
+    /// Processes the pub/sub item at the head of the reply queue: either publishes a message that
+    /// has waited for earlier commands, or polls the deferred reply of a pub/sub operation.
     pub(crate) fn poll_channels(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (answer, of, muted) = match self.replies.take_message() {
             Some((of, message, muted)) => match self.say(message) {
@@ -183,11 +185,11 @@ impl Session {
         Poll::Ready(())
     }
 
-    /// PUBSUB; subcommand and number of arguments are already checked.
+    /// Executes PUBSUB. The caller has validated the subcommand and the argument count.
     pub(crate) fn pubsub(&mut self, of: Counted, args: Args<'_>) {
         let told = self.inquire(args);
         if matches!(told, Told::Later(_)) {
-            // Order matters: it must not see what later commands subscribe to.
+            // Order matters: the reply must not include subscriptions that later commands create.
             self.blocked = Blocked::Answers;
         }
         self.tell(of, told);
@@ -205,8 +207,8 @@ impl Session {
         }
     }
 
-    /// Puts the replies of a transaction's local commands between those of the node. `local`
-    /// executes those that are not about channels.
+    /// Executes the commands of a transaction that the front-end handles itself, and merges their
+    /// replies with the node's replies. `local` executes all such commands except pub/sub commands.
     pub(crate) fn splice(
         &mut self,
         splice: &Splice,
@@ -234,8 +236,8 @@ impl Session {
         (answer, missing)
     }
 
-    /// Sends the answer to EXEC when it has the `missing` replies. No reply is queued after it: a
-    /// transaction with local commands is the last command until it is answered.
+    /// Sends the reply to EXEC once the `missing` replies are available. No later reply is queued,
+    /// because a transaction with front-end commands blocks the connection until EXEC completes.
     pub(crate) fn await_transaction(&mut self, exec: Counted, answer: Answer, missing: Missing) {
         let completed = async move {
             let Ok(Reply::Array(mut replies)) = answer else { return answer };

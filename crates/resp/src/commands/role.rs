@@ -36,9 +36,9 @@ fn offset(index: u64) -> i64 {
 }
 
 impl Server {
-    /// The replicas of this node; `None` if it is no master. To clients of Cluster, every machine
-    /// with shards is a master without replicas, as is a node that always reports itself as a
-    /// primary.
+    /// Returns the replicas to report, or `None` if this node does not report itself as a master.
+    /// In cluster mode, every node with shards is a master without replicas, as is a node that
+    /// always reports itself as a primary.
     pub(crate) fn replicas<'a>(
         &self,
         status: &'a Status,
@@ -54,7 +54,7 @@ impl Server {
 pub(crate) fn role(server: &Server) -> Reply {
     let status = &server.api().status();
     if let Some(others) = server.replicas(status) {
-        // As in Redis, a replica is listed when it has the data.
+        // As in Redis, a replica is listed only after it has caught up.
         let others = others.filter(|member| !member.is_catching_up);
         let replica = |member: &MemberStatus| {
             let (host, port) = host_and_port(&member.addr);
@@ -82,7 +82,7 @@ pub(crate) fn role(server: &Server) -> Reply {
     ])
 }
 
-/// LEADER: the address, empty while nobody leads.
+/// Builds the reply to LEADER: the leader's address, or an empty string if no leader is known.
 pub(crate) fn leader(status: &Status) -> Reply {
     bulk(leading(status).map_or("", |leader| &leader.addr))
 }

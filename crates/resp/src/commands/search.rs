@@ -17,7 +17,8 @@ impl Session {
         } else {
             self.replies.await_answer(of, if spec.is_write() { Due::Write } else { Due::List });
         }
-        // Order matters: a creation can take several steps, which a search must not overtake.
+        // Order matters: creating an index can take several steps, which a search must not
+        // overtake.
         if spec.routing == Routing::NewIndex {
             self.blocked = Blocked::Answers;
         }

@@ -13,7 +13,8 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::words::is;
 
-/// The priority of a replica in Redis, unless it must never become the master: then it is 0.
+/// The `slave-priority` of a voter, which is the default in Redis. A non-voter reports 0, which
+/// means that it is never promoted to master.
 const PRIORITY: u32 = 100;
 
 impl Server {
@@ -25,7 +26,7 @@ impl Server {
 }
 
 impl Session {
-    /// SENTINEL; subcommand and number of arguments are already checked.
+    /// Executes SENTINEL. The caller has validated the subcommand and the argument count.
     pub(crate) fn sentinel(&self, args: Args<'_>) -> Reply {
         let asks = |name| is(args.at(1), name);
         if asks("HELP") {
@@ -77,7 +78,7 @@ pub(crate) fn summary(server: &Server, group: &Group, is_cut_off: bool) -> Strin
     )
 }
 
-/// The fields that every entry begins with, and `more`.
+/// Builds the map for a master, replica or sentinel: the common fields, followed by `more`.
 fn entry(name: &str, kind: &str, member: &Member, more: &[(&str, &str)]) -> Reply {
     let (host, port) = host_and_port(&member.addr);
     let flags = if member.is_down {
@@ -122,12 +123,13 @@ fn replica(group: &Group, member: &Member) -> Reply {
     entry(&member.addr, "slave", member, &more)
 }
 
-/// The name is the address, because Perl's client connects to it.
+/// Builds an entry of SENTINEL SENTINELS. The `name` field contains the member's address, because
+/// the Perl client connects to that name.
 fn sentinel(member: &Member) -> Reply {
     entry(&member.addr, "sentinel", member, &[])
 }
 
-/// How many voters elect a leader.
+/// Returns the number of votes that are required to elect a leader.
 fn quorum(group: &Group) -> usize {
     group.members().filter(|member| member.is_voter).count() / 2 + 1
 }

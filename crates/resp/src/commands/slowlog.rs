@@ -17,10 +17,11 @@ use crate::error;
 use crate::session::Session;
 use crate::words::is;
 
-/// How many entries are returned, unless the client says otherwise.
+/// The number of entries that SLOWLOG GET and HOTKEYS TOP return by default.
 const DEFAULT_COUNT: usize = 10;
 
-/// The optional count after a subcommand; -1 for all. So many `options` may follow it.
+/// Parses the optional count after a subcommand, where -1 means all entries. At most `options`
+/// further arguments may follow the count.
 fn count(container: &str, args: Args<'_>, options: usize) -> Result<usize, Reply> {
     match args.get(2).map(integer) {
         _ if args.len() > 3 + options => {
@@ -46,7 +47,7 @@ fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Vec<Reply> {
 }
 
 impl Session {
-    /// Subcommand and number of arguments are already checked.
+    /// Executes SLOWLOG. The caller has validated the subcommand and the argument count.
     pub(crate) fn slowlog(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let mut log = self.server.shared.diagnostics.slow_log.lock();
         Ok(if is(args.at(1), "GET") {
@@ -69,7 +70,7 @@ impl Session {
         })
     }
 
-    /// Subcommand and number of arguments are already checked.
+    /// Executes HOTKEYS. The caller has validated the subcommand and the argument count.
     pub(crate) fn hotkeys(&self, args: Args<'_>) -> Result<Reply, Reply> {
         if !is(args.at(1), "TOP") {
             return Ok(help::help("HOTKEYS"));

@@ -9,16 +9,18 @@ use quorate_api::{Args, CommandId as Id, Reply, Spec};
 
 use crate::error;
 
-/// The most arguments of a command that searches all settings, commands or clients for each of
-/// them. The connection answers it at once, where no budget ends it.
+/// The maximum argument count of a command that searches all settings, commands or clients for each
+/// argument. The front-end executes such a command without yielding, and without a work budget.
 const SEARCHES_MAX: usize = 1024;
-/// The most bytes of rules in one ACL SETUSER. Each is compared with the earlier ones, so the size
-/// of the result would be known too late. Twice that leaves space for repeated rules.
+/// The maximum size of the rules in one ACL SETUSER. Each rule is compared with the earlier rules,
+/// so checking only the resulting user's size would be too late. The limit is twice a user's
+/// maximum size, to allow for repeated rules.
 const RULES_BYTES_MAX: usize = 2 * USER_BYTES_MAX;
-/// A password is kept as its digest.
+/// The size that a password rule counts as, because only the password's digest is stored.
 const PASSWORD_BYTES: usize = 64;
 
-/// An error if answering would keep the loop for long. `subcommand` is in capitals, or empty.
+/// Returns an error if the command is large enough to stall the event loop. `subcommand` is in
+/// upper case, or empty.
 fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
     let bytes = |rule: &[u8]| match rule {
         [b'>' | b'<', ..] => PASSWORD_BYTES,
@@ -47,7 +49,8 @@ fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
     }
 }
 
-/// The subcommand in `args`, and an error if it is unknown or has the wrong number of arguments.
+/// Looks up the subcommand in `args`. Also returns an error if the subcommand is unknown, or if the
+/// number or size of the arguments is invalid.
 pub(crate) fn check(
     spec: &'static Spec,
     args: Args<'_>,

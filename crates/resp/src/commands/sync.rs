@@ -18,7 +18,8 @@ use crate::server::random_id;
 use crate::session::{Flow, Session};
 use crate::words::is;
 
-/// A server that took the file for the beginning of a replication would serve old data for ever.
+/// The error for a SYNC from a Redis replica. A replica would treat the RDB file as the start of
+/// replication, and would serve stale data forever.
 const NO_REPLICAS: &str = "Quorate does not support Redis replication. SYNC only sends an RDB \
     file, and requires REPLCONF capa eof rdb-only 1 first; use `redis-cli --rdb` or `quorate \
     export`";
@@ -30,7 +31,7 @@ impl SyncOptions {
             Reply::err(format!("{what}: {word}"))
         };
         if is(option, "CAPA") {
-            // A client lists all that it can do, and a server picks from that.
+            // A client lists all its capabilities, so ignore every capability except EOF.
             self.takes_mark |= is(value, "EOF");
         } else if is(option, "RDB-ONLY") {
             self.is_file_only = match integer(value).ok_or_else(Reply::not_an_integer)? {
@@ -62,7 +63,7 @@ impl SyncOptions {
 }
 
 impl Session {
-    /// REPLCONF. After an error, none of its options counts.
+    /// Executes REPLCONF. If any option is invalid, no option is applied.
     pub(crate) fn replconf(&mut self, args: Args<'_>) -> Reply {
         if args.len().is_multiple_of(2) {
             return Reply::syntax();
@@ -79,7 +80,7 @@ impl Session {
 
     /// SYNC.
     pub(crate) fn sync(&mut self) -> Flow {
-        // Order matters: the file has this connection's writes, and follows their replies.
+        // Order matters: the file must contain this connection's writes, and follow their replies.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -101,17 +102,18 @@ impl Session {
         Flow::Done
     }
 
-    /// True from the first byte of a file until the connection is closed. Nothing else may be sent.
+    /// Returns true from the first byte of the RDB file until the connection closes. Nothing else
+    /// may be sent during that time.
     pub(crate) fn is_sending_file(&self) -> bool {
         matches!(&self.blocked, Blocked::Sync(sending) if !matches!(**sending, Sending::Asked(..)))
     }
 
-    /// True if more of a file could be added to the output.
+    /// Returns true if the output buffer has space for more of the RDB file.
     pub(crate) fn has_memory_for_file(&self) -> bool {
         !self.ending && self.replies.unsent_bytes() < UNREAD_BYTES_FREE
     }
 
-    /// Goes on with SYNC; true if something has happened.
+    /// Continues sending the RDB file for SYNC. Returns true if the transfer has made progress.
     pub(crate) fn poll_sync(&mut self, cx: &mut Context<'_>) -> bool {
         (!self.is_sending_file() || self.has_memory_for_file())
             && self.poll_next_part(cx).is_ready()
@@ -143,7 +145,8 @@ impl Session {
                     std::mem::take(mark).into()
                 }
                 Some(Ok(bytes)) => bytes,
-                // Without the mark, the client knows that the file is incomplete.
+                // Close without sending the EOF mark, so the client knows that the file is
+                // incomplete.
                 Some(Err(_)) | None => {
                     self.ending = true;
                     return Poll::Ready(());

@@ -17,24 +17,25 @@ pub(crate) struct Argument {
     pub(crate) is_multiple: bool,
 }
 
-/// What an argument is.
+/// The structure of an argument: a single word, or a group of nested arguments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ArgumentKind {
-    /// A value.
+    /// A value that the client supplies.
     #[default]
     Value,
-    /// Nothing but its token.
+    /// A literal token without a value, such as `NX`.
     PureToken,
-    /// All of these, in order.
+    /// A sequence of arguments that appear together, in this order.
     Block(Vec<Argument>),
-    /// One of these.
+    /// Alternatives, of which the client chooses one.
     OneOf(Vec<Argument>),
 }
 
-/// The deepest nesting of groups. It only guards against a mistake in our own table.
+/// The maximum nesting depth of groups. The limit only guards against a mistake in the command
+/// table.
 const DEPTH_MAX: usize = 8;
 
-/// The arguments of a row's `syntax`.
+/// Parses the `syntax` string of a command or subcommand into its arguments.
 pub(crate) fn parse(syntax: &str) -> Vec<Argument> {
     let mut spaced = String::new();
     for letter in syntax.chars() {
@@ -58,7 +59,7 @@ struct Parser<'a> {
     words: &'a [&'a str],
 }
 
-/// Arguments in order; `repeats` when an ellipsis ended them.
+/// A sequence of arguments. `repeats` is true if the sequence ends with an ellipsis.
 #[derive(Default)]
 struct Sequence {
     arguments: Vec<Argument>,
@@ -76,7 +77,7 @@ impl<'a> Parser<'a> {
         Some(first)
     }
 
-    /// Sequences separated by `|`, up to a closing bracket, which is taken.
+    /// Parses sequences that are separated by `|`, up to and including the closing bracket.
     fn alternatives(&mut self, depth: usize) -> Vec<Sequence> {
         let mut all = vec![];
         let mut current = Sequence::default();
@@ -101,7 +102,7 @@ impl<'a> Parser<'a> {
         all
     }
 
-    /// A token and the values that belong to it.
+    /// Parses the values that follow `token`, and combines them with the token into one argument.
     fn token(&mut self, token: &str, depth: usize) -> Argument {
         let mut values = Vec::new();
         while let Some(word) = self.peek() {
@@ -169,7 +170,7 @@ fn add_optional(arguments: &mut Vec<Argument>, mut inner: Vec<Sequence>) {
     arguments.push(Argument { is_optional: true, ..group(inner) });
 }
 
-/// The group of some alternatives.
+/// Combines alternatives into one argument, which is a `OneOf` if there are several.
 fn group(mut all: Vec<Sequence>) -> Argument {
     match all.len() {
         0 | 1 => all_of(all.pop().unwrap_or_default().arguments),
@@ -200,17 +201,17 @@ fn one_of(all: Vec<Sequence>) -> Argument {
 /// Writes the maps of a command's arguments in COMMAND DOCS.
 pub(crate) struct Writer<'a> {
     spec: &'a Spec,
-    /// Arguments so far that are keys.
+    /// The number of key arguments that have been written so far.
     keys: usize,
 }
 
 impl<'a> Writer<'a> {
-    /// For the arguments of one command, in order.
+    /// Creates a writer for one command, whose arguments must then be written in order.
     pub(crate) fn new(spec: &'a Spec) -> Self {
         Self { spec, keys: 0 }
     }
 
-    /// The type that Redis gives such a value.
+    /// Returns the type that Redis reports in COMMAND DOCS for an argument called `name`.
     fn value_type(&self, name: &str) -> &'static str {
         match name {
             "key" | "newkey" | "source" | "destination" if self.spec.keys.first > 0 => "key",
@@ -226,14 +227,15 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The key specification of the next key. If there is only one, it covers all keys.
+    /// Returns the `key_spec_index` of the next key. The last specification covers all remaining
+    /// keys.
     fn next_key_spec(&mut self) -> Reply {
         let at = self.keys.min(self.spec.uses.len().saturating_sub(1));
         self.keys += 1;
         Reply::Int(i64::try_from(at).unwrap_or_default())
     }
 
-    /// The map of the next argument.
+    /// Builds the COMMAND DOCS map for the command's next argument.
     pub(crate) fn reply(&mut self, argument: &Argument) -> Reply {
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
         let kind = match &argument.kind {
@@ -271,7 +273,7 @@ impl<'a> Writer<'a> {
 mod tests {
     use super::*;
 
-    /// A compact notation of what was understood.
+    /// Formats a parsed argument in a compact notation.
     fn show(argument: &Argument) -> String {
         let inner = |all: &[Argument], separator: &str| {
             all.iter().map(show).collect::<Vec<_>>().join(separator)

@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::tracking::{Caching, Executed, Mode, Options, Tracking};
 use crate::words::{is, shown};
 
-/// The words after CLIENT TRACKING ON.
+/// The options of CLIENT TRACKING ON.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "as many words as CLIENT TRACKING knows")]
 struct Request<'a> {
@@ -29,7 +29,8 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// The mode that it asks for, if that fits together with the `present` one.
+    /// Returns the requested tracking mode, or an error if the options conflict with each other or
+    /// with the `present` mode.
     fn mode(&self, present: Option<Mode>) -> Result<Mode, Reply> {
         let again = "before disabling tracking for this client, and then re-enabling it with a \
             different mode.";
@@ -56,7 +57,7 @@ impl Request<'_> {
         Err(Reply::err(wrong))
     }
 
-    /// The prefixes to add to the `present` ones.
+    /// Validates the requested BCAST prefixes, and returns the prefixes to add to `present`.
     fn new_prefixes(&self, present: &BTreeSet<Bytes>) -> Result<Vec<Bytes>, Reply> {
         if self.broadcast && self.prefixes.is_empty() {
             return Ok(Vec::from_iter((!present.contains(&b""[..])).then(Bytes::new)));
@@ -90,8 +91,9 @@ impl Request<'_> {
     }
 }
 
-/// One of `all` that begins with `prefix`, or with which `prefix` begins. Those of `all` don't
-/// overlap each other, apart from the empty one, so only it and the two neighbours can.
+/// Finds a prefix in `all` that starts with `prefix`, or that `prefix` starts with. Except for the
+/// empty prefix, the members of `all` don't overlap each other, so the only candidates are the
+/// empty prefix and the two neighbours of `prefix` in sort order.
 fn overlapping<'a>(all: &'a BTreeSet<Bytes>, prefix: &[u8]) -> Option<&'a Bytes> {
     let before = all.range::<[u8], _>((Bound::Unbounded, Bound::Included(prefix))).next_back();
     let after = all.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).next();
@@ -146,7 +148,7 @@ impl Session {
         Ok(request)
     }
 
-    /// Begins to track, or changes the options. A refused request changes nothing.
+    /// Enables tracking, or changes its options. A refused request changes nothing.
     fn begin_tracking(&mut self, request: &Request<'_>) -> Result<(), Reply> {
         let mode = request.mode(self.tracking.as_ref().map(|it| it.options.mode))?;
         let none = BTreeSet::new();
@@ -165,7 +167,8 @@ impl Session {
         tracking.tracker.hear_own_writes(!no_loop);
         tracking.prefixes.extend(prefixes);
         tracking.options = options;
-        // The node has answered the reads of this transaction before they could be tracked.
+        // Invalidate the client's whole cache, because the node executed this transaction's reads
+        // before they could be tracked.
         if self.executed == Executed::MultiWithReads {
             tracking.queue.push(Invalidation::All);
         }
@@ -181,7 +184,8 @@ impl Session {
     fn new_tracking(&mut self, options: Options) -> Result<Box<Tracking>, Error> {
         let queue = self.server.new_invalidations();
         let tracker = self.node.track(Rc::clone(&queue))?;
-        // The setting may be from before the node had loaded its data.
+        // Pass the limit to the node again, because it may have been set before the node had
+        // loaded.
         self.server.api().limit_tracking(self.server.tracked_keys_max.get());
         let (prefixes, caching) = (BTreeSet::new(), Caching::Unsaid);
         Ok(Box::new(Tracking { tracker, queue, options, prefixes, caching }))
@@ -205,7 +209,8 @@ impl Session {
                 "CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
             )));
         }
-        // Within a transaction, it has applied to that transaction's reads already.
+        // Within a transaction, CLIENT CACHING has already been applied to that transaction's
+        // reads.
         if self.executed == Executed::Command {
             tracking.caching = Caching::Said;
         }

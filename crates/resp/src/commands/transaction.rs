@@ -35,8 +35,9 @@ impl Session {
 
     /// Queues a command that has passed every check.
     pub(crate) fn queue(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
-        // EXEC's array is counted and encoded as a whole: CLIENT REPLY would cut it in two, HELLO
-        // change the protocol in its middle, and SUBSCRIBE add an element per channel.
+        // EXEC's reply is one array with a fixed length and protocol. CLIENT REPLY would omit
+        // elements, HELLO would change the protocol midway, and SUBSCRIBE would add an element per
+        // channel.
         let cuts = match spec.id {
             CommandId::Client => is(args.at(1), "REPLY"),
             CommandId::Hello => self.switches_protocol(args),
@@ -115,7 +116,8 @@ impl Session {
         self.charge_request(bytes);
         self.node.transact(transaction);
         if !splice.is_remote() {
-            // The transaction may change the connection (SELECT), but only if it takes effect.
+            // Block later commands, because the transaction may change the connection's state
+            // (SELECT), but only if it commits.
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Multi { splice, due, muted });
@@ -182,7 +184,7 @@ impl Session {
         self.blocked = Blocked::Answers;
     }
 
-    /// The revisions of the keys to be watched have come.
+    /// Handles the node's response to WATCH: stores the revisions of `keys`, and returns the reply.
     pub(crate) fn watched(&mut self, db: u8, keys: Vec<Bytes>, answer: Answer) -> Answer {
         let added = match &answer {
             Ok(Reply::Array(revisions)) => self.watches.add(db, keys, revisions),
@@ -214,7 +216,7 @@ impl Session {
     }
 }
 
-/// Whether a transaction is answered like a read or like a write.
+/// Classifies a transaction as a write if any of its commands writes, and otherwise as a read.
 fn due(transaction: &Transaction) -> Due {
     let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
     let writes = transaction.calls.iter().any(writes);

@@ -14,12 +14,12 @@ pub(crate) struct Unconfirmed {
 }
 
 pub(super) enum Barrier {
-    /// It begins in this turn, so that a pipeline of logins needs only one.
+    /// The barrier starts later in this poll, so that pipelined logins share one barrier.
     Wanted,
     Running(CatchingUp),
-    /// The commands of this turn get the error. Otherwise each command of a pipeline would wait for
-    /// a barrier of its own.
+    /// The barrier has failed, and all commands in this poll that need it receive the error.
+    /// Otherwise each command of a pipeline would wait for a barrier of its own.
     Failed(Error),
-    /// It begins again in the first turn after this time, or when a command needs it.
+    /// The barrier restarts in the first poll after this time, or when a command needs it.
     Idle(Mono),
 }

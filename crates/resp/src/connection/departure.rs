@@ -17,18 +17,19 @@ use super::{Budget, Connection, TURN_BYTES_MAX, TURN_COMMANDS_MAX};
 use crate::delivery::RESET_TIMEOUT;
 use crate::session::Replying;
 
-/// A client has given up if it closes this long after its last command or reply.
+/// A client is assumed to have timed out if it closes this long after its last command or reply.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
-/// How long after a departure a node assumes that other clients time out too.
+/// For this long after one client has timed out, the node assumes that other clients time out too.
 const STORM_TIME: Duration = Duration::from_secs(1);
-/// How long the writes of a doubtful client wait for their first turn during that time.
+/// While clients are timing out, the queued writes of a half-closed client that may still be
+/// reading are cancelled after this time.
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
-/// A client has stopped sending while some of its commands were unanswered.
+/// The state of a client that has stopped sending while some of its commands awaited replies.
 pub(super) struct Departure {
     state: State,
     since: Mono,
-    /// The number of answers that the connection had taken by then.
+    /// The number of responses that the connection had received from the node when the input ended.
     taken: u64,
     /// The connection had waited for memory, so the input may have ended long before.
     was_queued: bool,
@@ -41,11 +42,11 @@ pub(super) struct Departure {
 /// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The client has closed after a silence, and its writes are withdrawn.
+    /// The client has closed after a period of inactivity, and its queued writes are cancelled.
     GaveUp,
     /// The client may still be reading.
     Doubtful,
-    /// The client may still be reading, but its writes are withdrawn.
+    /// The client may still be reading, but its queued writes are cancelled.
     Withdrawn,
     AwaitingReset,
 }
@@ -62,7 +63,7 @@ impl Connection {
         if session.replies.all_answered() || session.replying == Replying::Off {
             return;
         }
-        // A blocked client waits for another client, not for a busy node.
+        // A blocked command waits for another client, so this disconnect is no sign of overload.
         if session.node.is_waiting() {
             return;
         }
@@ -85,7 +86,7 @@ impl Connection {
         self.departure = Some(Box::new(Departure { state, since: now, taken, was_queued, timer }));
     }
 
-    /// Tells the pool whether this connection has received its memory too late.
+    /// Informs the buffer pool if the client gave up while this connection was waiting for memory.
     fn report_late_input(&self) {
         let is_truncated = self.is_starved && !self.input.unread().is_empty();
         if is_truncated {
@@ -106,7 +107,7 @@ impl Connection {
         last.is_some_and(|at| self.server.env.clock.now().since(at) < STORM_TIME)
     }
 
-    /// Returns `Ready` if the connection should close, which stops its long read.
+    /// Returns `Ready` if the connection should close, which cancels a long-running read command.
     #[inline]
     pub(super) fn poll_departure(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.departure.is_none() { Poll::Pending } else { self.poll_verdict(cx) }
@@ -132,7 +133,7 @@ impl Connection {
             if departure.state == State::Doubtful && is_storm && has_waited {
                 departure.state = State::Withdrawn;
             }
-            // Repeat a withdrawal, because the node ignores it while no other client waits.
+            // Repeat the cancellation, because the node ignores it while no other client waits.
             if departure.state != State::Doubtful {
                 self.session.node.withdraw();
             }
@@ -140,8 +141,9 @@ impl Connection {
         Poll::Pending
     }
 
-    /// After the last reply, finds out whether a doubtful client that had to wait was still there.
-    /// This must precede the shutdown of the socket, which would look like a reset.
+    /// After a late final reply to a half-closed client, waits for a TCP reset, which shows that
+    /// the client had timed out. This must precede the socket's shutdown, which would look like a
+    /// reset.
     pub(super) fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
         let clock = &self.server.env.clock;

@@ -8,9 +8,9 @@ use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 
 use super::{Budget, Connection, TURN_BYTES_MAX};
 
-/// The maximum input behind a blocked command. The end of a connection arrives after all its data,
-/// and an element must not be popped for a client that has gone. With more input, the command
-/// returns as if it had timed out.
+/// The maximum input that is buffered after a blocked command. The connection keeps reading because
+/// a disconnect is only visible after all data, and an element must not be popped for a client that
+/// has gone. With more input, the command returns as if it had timed out.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The state of a connection whose client may write a whole pipeline before it reads.
@@ -27,7 +27,7 @@ impl Connection {
     #[inline]
     pub(super) fn prepare_read(&mut self, cx: &mut Context<'_>) -> bool {
         if self.session.waits_for_element() {
-            // Nothing reveals that an HTTP client has gone, so none may wait.
+            // The disconnect of an HTTP client cannot be detected, so its commands must not block.
             let may_wait =
                 !self.session.profile.is_http.get() && self.reserve_ahead(cx, WAITING_BYTES_MAX);
             if !may_wait {
@@ -97,8 +97,9 @@ impl Connection {
         self.session.profile.stalled.set(Some(self.server.env.clock.now()));
     }
 
-    /// Tells the pool what the client has done in this turn, which began to write with
-    /// `unsent_before` bytes. Returns `Ready` if the pool has evicted the connection.
+    /// Reports the client's progress in this poll to the buffer pool. `unsent_before` is the size
+    /// of the output before the socket write. Returns `Ready` if the pool has evicted the
+    /// connection.
     #[inline]
     pub(super) fn poll_eviction(
         &mut self,
@@ -115,7 +116,8 @@ impl Connection {
         account.record_transfer(written + TURN_BYTES_MAX - budget.bytes);
         let awaits_input = self.is_starved && self.session.is_ready() && replies.all_answered();
         let awaits_input = awaits_input && !replies.buffers.is_waiting();
-        // A loader with unread replies cannot continue either while its writes wait for their turn.
+        // While its writes are queued in the node, a bulk loader cannot continue, so its unread
+        // replies are not held against it.
         let awaits_node = !replies.all_answered() && !replies.is_output_full();
         let awaits_reading = replies.unsent_bytes() > 0 && !awaits_node;
         account

@@ -20,7 +20,7 @@ use crate::session::Session;
 use crate::transaction::Multi;
 use crate::watches::Watches;
 
-/// A connection between two threads. All its submitted commands have been answered.
+/// A connection that is moving between two threads. The node has responded to all its commands.
 pub(crate) struct Detached {
     /// Also carries the selected database, the protocol version and the read consistency.
     pub(crate) profile: Arc<Profile>,
@@ -63,7 +63,7 @@ impl Connection {
         (Box::new(detached), session.node)
     }
 
-    /// Resumes a connection on the calling thread. The first turn checks the user's permissions
+    /// Resumes a connection on the calling thread. The first poll checks the user's permissions
     /// again, and notices a CLIENT KILL that ran during the move.
     pub(crate) fn attach(
         server: Rc<Server>,

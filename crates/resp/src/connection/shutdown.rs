@@ -12,7 +12,8 @@ use crate::blocked::Blocked;
 use crate::session::Replying;
 
 impl Connection {
-    /// Starts to discard the input of a dismissed connection that will execute no further command.
+    /// During a shutdown, starts to discard the input once the connection will execute no more
+    /// commands.
     #[cold]
     pub(super) fn end_for_shutdown(
         &mut self,

@@ -8,9 +8,9 @@ use super::{Decoded, Decoder, Length, ProtocolError, length, unfinished};
 /// Why the decoder refuses a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// An argument is larger than a value may be.
+    /// An argument exceeds the maximum size of a value.
     Argument {
-        /// Its length.
+        /// The length of the argument.
         bytes: usize,
     },
     /// All arguments together are too large.
@@ -21,9 +21,9 @@ pub enum Refusal {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Refused {
     why: Refusal,
-    /// Bytes to throw away before the next header.
+    /// The number of bytes to discard before the next argument's header.
     left: usize,
-    /// The size of all arguments that were announced so far.
+    /// The sum of the lengths in the argument headers that have been skipped so far.
     bytes: usize,
 }
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Everything in `input`, handed in by pieces that end at `cuts`.
+/// Decodes all of `input`, which reaches the decoder in pieces that end at the offsets `cuts`.
 fn decode_in_pieces(input: &[u8], cuts: &[usize]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
     let mut decoder = Decoder::new();
     let (mut spans, mut commands, mut start) = (Vec::new(), Vec::new(), 0);
@@ -116,7 +116,7 @@ fn a_command_that_is_too_large_is_refused_and_the_next_one_understood() {
     let argument = refused(Refusal::Argument { bytes: one });
     let expected = vec![argument, ping(), refused(Refusal::Command), ping()];
     assert!(decode(&input) == (expected.clone(), None));
-    // Cut within headers, within arguments, and within what is between them.
+    // Split the input within headers, within arguments, and within the CR LF after an argument.
     let first = 13 + 11;
     let cuts =
         [3, first - 4, first, first + one - 1, first + one + 1, first + one + 4, input.len() - 3];

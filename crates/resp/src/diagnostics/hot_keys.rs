@@ -14,12 +14,13 @@ use quorate_env::Mono;
 
 /// The number of counters.
 pub(crate) const KEYS_MAX: usize = 128;
-/// Longer keys are told apart, and shown, by their beginnings.
+/// Keys are truncated to this length, both for counting and for display.
 const KEY_BYTES_MAX: usize = 256;
-/// The current period and the one before it count.
+/// The length of a sampling period. HOTKEYS reports the current and the previous period.
 const PERIOD: Duration = Duration::from_secs(30);
-/// So many commands of a period are all counted. Then the mean distance between two samples grows
-/// with the square of their number, because each sample searches the counters.
+/// The first commands of a period, up to this number, are all sampled. The mean distance between
+/// samples then grows with the square of the sample count, because each sample searches the
+/// counters.
 const EXACT_SAMPLES: u64 = 16;
 const MEAN_DISTANCE_MAX: u64 = 128;
 
@@ -28,16 +29,16 @@ struct Counter {
     db: u8,
     key: Vec<u8>,
     count: u64,
-    /// The part of `count` that it has taken over from other keys.
+    /// The part of `count` that this counter has inherited from the keys that it counted earlier.
     inherited: u64,
 }
 
-/// The samples of all threads.
+/// The key counters of the current and the previous sampling period, shared by all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Periods {
     current: Vec<Counter>,
     previous: Vec<Counter>,
-    /// The number of the current one since the clock's beginning.
+    /// The number of the current period, counted from the origin of the monotonic clock.
     number: u64,
     samples: u64,
     random: u64,
@@ -46,7 +47,7 @@ pub(crate) struct Periods {
 /// Samples the commands of one thread.
 #[derive(Debug, Default)]
 pub(crate) struct HotKeys {
-    /// Commands to pass over before the next sample.
+    /// The number of commands to skip before the next sample.
     skipped: Cell<u64>,
     /// How many commands the next sample stands for.
     weight: Cell<u64>,
@@ -86,7 +87,7 @@ impl HotKeys {
         Self { periods, ..Self::default() }
     }
 
-    /// Counts a command; true if it is to be [sampled](HotKeys::sample).
+    /// Counts a command, and returns true if the caller must [sample](HotKeys::sample) it.
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         let skipped = self.skipped.get();
@@ -94,7 +95,7 @@ impl HotKeys {
         skipped == 0
     }
 
-    /// Takes a sample: a command with this first key, or without one.
+    /// Records a sampled command. `key` is the command's first key, if it has keys.
     pub(crate) fn sample(&self, db: u8, key: Option<&[u8]>, now: Mono) {
         let periods = &mut *self.periods.lock();
         periods.advance(now);
@@ -102,7 +103,8 @@ impl HotKeys {
             periods.count(db, key.get(..KEY_BYTES_MAX).unwrap_or(key), self.weight.get().max(1));
         }
         periods.samples += 1;
-        // With a fixed distance, a client that repeats a few commands would always show the same.
+        // Randomize the distance. If a client repeats a few commands in a cycle, a fixed distance
+        // could always sample the same command.
         periods.random = periods.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let mean =
             (1 + periods.samples.saturating_pow(2) / EXACT_SAMPLES.pow(2)).min(MEAN_DISTANCE_MAX);
@@ -110,7 +112,8 @@ impl HotKeys {
         self.skipped.set(self.weight.get() - 1);
     }
 
-    /// Database, key and about how many commands have named it, the hottest first.
+    /// Returns the database, name and estimated access count of each counted key, the hottest
+    /// first.
     pub(crate) fn hottest(&self, now: Mono) -> Vec<(u8, Vec<u8>, u64)> {
         let periods = &mut *self.periods.lock();
         periods.advance(now);

@@ -11,14 +11,14 @@ use super::{REDACTED, secrets_from};
 use crate::atomic::Atomic;
 use crate::registry::Profile;
 
-/// Every command is copied for each.
+/// The maximum number of MONITOR clients. Every command is copied once for each of these clients.
 pub(crate) const MONITORS_MAX: usize = 8;
 /// A monitor with more unread bytes is closed.
 const UNREAD_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Arguments are shown until a line has about so many bytes.
+/// A MONITOR line is truncated at approximately this many bytes.
 const LINE_BYTES_MAX: usize = 4096;
 
-/// The lines that wait for one monitor. It gets no more when this is dropped.
+/// The unsent lines of one MONITOR client. Dropping the feed ends the monitoring.
 #[derive(Debug)]
 pub(crate) struct Feed {
     profile: Arc<Profile>,
@@ -35,7 +35,7 @@ impl Drop for Feed {
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
     feeds: Mutex<Vec<Weak<Feed>>>,
-    /// Saves commands from taking the lock while there is no monitor.
+    /// Lets commands skip the lock on `feeds` while there is no monitor.
     has_feeds: Atomic<bool>,
 }
 
@@ -45,7 +45,7 @@ impl Monitors {
         self.has_feeds.get()
     }
 
-    /// `None` if there are too many.
+    /// Registers a MONITOR client. Returns `None` if the node already has the maximum number.
     pub(crate) fn add(&self, profile: &Arc<Profile>, sight: Sight) -> Option<Arc<Feed>> {
         let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
@@ -59,7 +59,8 @@ impl Monitors {
         })
     }
 
-    /// Shows a command to all. Returns how many were closed, because they read too slowly.
+    /// Appends a command to every monitor's feed. Returns the number of monitors that were closed
+    /// because they read too slowly.
     pub(crate) fn show(&self, wall_us: u64, client: &Profile, spec: &Spec, args: Args<'_>) -> u64 {
         let mut closed = 0;
         let mut feeds = self.feeds.lock();
@@ -103,7 +104,7 @@ fn line(wall_us: u64, client: &Profile, (spec, args): (&Spec, Args<'_>), sight: 
     line
 }
 
-/// As Redis quotes a byte.
+/// Appends `byte` to `line`, escaped as in the MONITOR output of Redis.
 fn put_escaped(line: &mut Vec<u8>, byte: u8) {
     match byte {
         b'\\' | b'"' => line.extend([b'\\', byte]),

@@ -20,10 +20,11 @@ use quorate_api::{CommandId as Id, OwnedArgs, Spec};
 
 use crate::access::Access;
 
-/// In the place of an address, as Redis shows one that it does not know. Programs split it.
+/// Replaces a client address that the user may not see. Redis shows an unknown address in this
+/// form, and tools expect a host and a port.
 pub(crate) const HIDDEN_ADDR: &str = "?:0";
 
-/// A kind of names or contents, of all users.
+/// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     /// Keys with their values.
@@ -34,13 +35,13 @@ pub(crate) enum Kind {
     Channels,
     ChannelNames,
     Users,
-    /// Their addresses and names.
+    /// The addresses and names of clients.
     Clients,
     Settings,
     Functions,
 }
 
-/// The kinds that a user may see.
+/// The set of information categories that a user may see, with one bit for each `Kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sight(u16);
 
@@ -68,7 +69,8 @@ impl Sight {
         self.0 & (1 << kind as u8) != 0
     }
 
-    /// True if the arguments of another client's command may be shown. Any may be a key or a value.
+    /// Returns true if the user may see the arguments of another client's command. Any argument may
+    /// be a key or a value.
     pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
         self.has(Kind::Keys)
             && match (spec.family, spec.id) {
@@ -83,12 +85,13 @@ impl Sight {
             }
     }
 
-    /// The address of another client.
+    /// Returns another client's address, or a placeholder if the user may not see it.
     pub(crate) fn addr(self, addr: &str) -> &str {
         if self.has(Kind::Clients) { addr } else { HIDDEN_ADDR }
     }
 
-    /// A line of CLIENT LIST, for the user `own`. No field has a space.
+    /// Redacts the user name in a line of CLIENT LIST, unless the name is the viewer's `own` or the
+    /// viewer may list users. No field of the line contains a space.
     pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
         let Some((before, rest)) = line.split_once(" user=") else { return line };
         let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));

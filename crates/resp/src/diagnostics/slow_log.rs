@@ -10,16 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::{CommandId, Spec};
 
-/// SLOWLOG GET makes its reply in one turn, whatever `slowlog-max-len` is.
+/// The slow log's maximum size, regardless of `slowlog-max-len`. The limit is needed because
+/// SLOWLOG GET builds its reply without yielding.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// A slow command.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// Unix time.
+    /// When the command completed, in seconds since the Unix epoch.
     pub(crate) at_s: u64,
     pub(crate) took: Duration,
-    /// The part of `took` in which it was executed.
+    /// The part of `took` that was spent executing the command instead of waiting.
     pub(crate) executed: Duration,
     pub(crate) spec: &'static Spec,
     pub(crate) words: Vec<Bytes>,
@@ -36,15 +37,16 @@ impl Entry {
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog {
-    /// `None`: nothing is logged.
+    /// The minimum duration of a logged command. `None` disables the slow log.
     pub(crate) threshold: Option<Duration>,
-    /// The commands whose execution alone has reached the threshold, with their numbers.
+    /// The commands whose execution time alone has reached the threshold, with their entry IDs.
     executed: VecDeque<(u64, Entry)>,
-    /// The others, and the polls of monitoring.
+    /// The commands that were slow because they waited, and all INFO, CLIENT and SLOWLOG commands,
+    /// which monitoring tools send regularly.
     waited: VecDeque<(u64, Entry)>,
     entries_max: u64,
     bytes: usize,
-    /// Entries since the start.
+    /// The number of entries added since the node started, which is also the next entry's ID.
     pub(crate) added: u64,
 }
 
@@ -76,7 +78,7 @@ impl SlowLog {
         self.executed.len() + self.waited.len()
     }
 
-    /// The latest `count` entries with their numbers, the newest first.
+    /// Returns the latest `count` entries with their IDs, the newest first.
     pub(crate) fn latest(&self, count: usize) -> Vec<&(u64, Entry)> {
         let mut all = Vec::from_iter(self.executed.iter().take(count));
         all.extend(self.waited.iter().take(count));

@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// As in Redis.
+/// The number of spikes that are kept for each event, as in Redis.
 const SAMPLES_MAX: usize = 160;
 
 /// The spikes of one event.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// Unix time and milliseconds, the oldest first.
+    /// The Unix time in seconds and the duration in milliseconds of each spike, the oldest first.
     pub(crate) samples: VecDeque<(u64, u64)>,
     pub(crate) worst_ms: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Spikes {
-    /// `None`: nothing is noted.
+    /// The minimum duration of a recorded spike. `None` disables the latency monitor.
     pub(crate) threshold: Option<Duration>,
     pub(crate) events: BTreeMap<&'static str, History>,
 }

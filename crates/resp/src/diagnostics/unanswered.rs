@@ -17,30 +17,32 @@ use quorate_env::Mono;
 
 use super::{REDACTED, secrets_from};
 
-/// As in Redis.
+/// The maximum number of arguments in a slow log entry, as in Redis.
 pub(crate) const ARGUMENTS_MAX: usize = 32;
 const ARGUMENT_BYTES_MAX: usize = 128;
-/// Further into a pipeline, only the names of commands are kept.
+/// Once a connection's saved arguments reach this size, only the names of further commands are
+/// kept.
 const BYTES_MAX: usize = 32 * 1024;
-/// An idle connection keeps memory for so many bytes, and for as many commands as fit into them.
+/// An idle connection shrinks each of its two buffers, for arguments and commands, to this size.
 const IDLE_BYTES_MAX: usize = 512;
 
 #[derive(Debug)]
 struct Noted {
     spec: &'static Spec,
-    /// It is answered when the node has given so many answers.
+    /// The command is complete once the connection has received this many responses from the node.
     answers: u64,
     arguments: usize,
-    /// Its part of [`Unanswered::words`].
+    /// The number of bytes that the command's arguments occupy in [`Unanswered::words`].
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Unanswered {
     commands: VecDeque<Noted>,
-    /// For each argument its length, and its first bytes.
+    /// The saved arguments, each encoded as its full length (`u32`) followed by its first bytes.
     words: Vec<u8>,
-    /// Since when the client waits for the node; `None` while it does not read.
+    /// When the client began to wait for the node. `None` while the client does not read its
+    /// replies.
     pub(crate) since: Option<Mono>,
 }
 
@@ -51,23 +53,24 @@ fn is_costly(spec: &Spec) -> bool {
         || !spec.flags.has(Flags::READ.with(Flags::WRITE).with(Flags::FAST))
 }
 
-/// True for the commands whose last answer comes from the node.
+/// Returns true if the node, and not the front-end, produces the command's final response.
 fn is_for_node(spec: &Spec) -> bool {
     spec.flags.has(Flags::READ.with(Flags::WRITE).with(Flags::TRIED)) || spec.id == CommandId::Exec
 }
 
-/// True for the commands whose time is spent in this front-end, and not with a disk or a member.
+/// Returns true if the command spends its time in the front-end, and not waiting for a disk or
+/// another node.
 fn never_waits(spec: &Spec) -> bool {
     use CommandId as Id;
     matches!(spec.id, Id::Info | Id::Client | Id::Command | Id::Slowlog | Id::Debug | Id::Lcs)
 }
 
-/// A command that has taken long.
+/// A completed command whose duration has reached the threshold for diagnostics.
 pub(crate) struct Slow {
     pub(crate) spec: &'static Spec,
     pub(crate) words: Vec<Bytes>,
     pub(crate) took: Duration,
-    /// The part of `took` in which it was executed.
+    /// The part of `took` that was spent executing the command instead of waiting.
     pub(crate) executed: Duration,
 }
 
@@ -77,9 +80,9 @@ impl Unanswered {
         self.commands.is_empty()
     }
 
-    /// Notes a command that is answered when the node has given so many `answers`. Behind another
-    /// one, its arguments are kept only if it can be slow by itself, or if the slow log
-    /// `takes_all`.
+    /// Records a command that completes when the node's response count reaches `answers`. If an
+    /// earlier command is pending, the arguments are saved only if this command can be expensive,
+    /// or if the slow log records every command (`takes_all`).
     #[inline]
     pub(crate) fn note(
         &mut self,
@@ -93,7 +96,7 @@ impl Unanswered {
         self.commands.push_back(Noted { spec, answers, arguments: args.len(), bytes });
     }
 
-    /// Returns how many bytes they take.
+    /// Saves a truncated copy of `args` with secrets redacted, and returns the size of the copy.
     fn keep_arguments(&mut self, spec: &Spec, args: Args<'_>) -> usize {
         let before = self.words.len();
         if before >= BYTES_MAX {
@@ -110,7 +113,7 @@ impl Unanswered {
         self.words.len() - before
     }
 
-    /// How many commands are answered, now that the node has given so many `answers`.
+    /// Returns how many pending commands are complete after `answers` responses from the node.
     #[inline]
     pub(crate) fn answered(&self, answers: u64, is_last_under_way: bool) -> usize {
         let candidates = self
@@ -120,8 +123,9 @@ impl Unanswered {
         candidates.take_while(|noted| noted.answers <= answers).count()
     }
 
-    /// The first `count` commands, which `took` so long together, if they reach `threshold`.
-    /// `execution_time` is the node's, for the answer with that number.
+    /// Distributes the duration `took` among the first `count` commands, and returns the commands
+    /// that reach `threshold`. `execution_time` maps a response's number to the node's execution
+    /// time.
     pub(crate) fn slow(
         &self,
         count: usize,
@@ -143,7 +147,7 @@ impl Unanswered {
             end += noted.bytes;
             let (spec, executed) = (noted.spec, executed(noted).min(took));
             let took = if at == culprit { took } else { executed };
-            // INFO does little. If it takes long, it has waited for the processor.
+            // INFO is cheap, so a slow INFO has waited for the CPU, which is not execution time.
             let is_work = never_waits(spec) && spec.id != CommandId::Info;
             let executed = if is_work { took } else { executed };
             let words = self.words.get(end - noted.bytes..end).unwrap_or_default();
@@ -160,7 +164,7 @@ impl Unanswered {
         }
         self.commands.clear();
         self.words.clear();
-        // A client that pipelines will probably do so again.
+        // Keep the buffers after a pipeline, because the client will probably send another one.
         if count == 1 && self.words.capacity() > IDLE_BYTES_MAX {
             self.words.shrink_to(IDLE_BYTES_MAX);
             self.commands.shrink_to(IDLE_BYTES_MAX / size_of::<Noted>());
@@ -168,7 +172,7 @@ impl Unanswered {
     }
 }
 
-/// The arguments as Redis' slow log has them.
+/// Decodes a command's saved arguments, and marks truncations as the slow log of Redis does.
 fn shown(noted: &Noted, mut words: &[u8]) -> Vec<Bytes> {
     let mut shown = Vec::new();
     while let Some((length, rest)) = words.split_first_chunk() {

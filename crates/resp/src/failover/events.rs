@@ -6,13 +6,14 @@ use quorate_api::topology::{Group, Member};
 
 use crate::commands::role::host_and_port;
 
-/// `host port`.
+/// Formats a member's address as `host port`.
 fn place(member: &Member) -> String {
     let (host, port) = host_and_port(&member.addr);
     format!("{host} {port}")
 }
 
-/// What has happened to the group of the master `name`, with the texts that Sentinel gives.
+/// Returns the Sentinel events, with their payloads, that describe how the group of the master
+/// `name` has changed from `before` to `after`.
 pub(crate) fn between(name: &str, before: &Group, after: &Group) -> Vec<(Event, String)> {
     let mut events = Vec::new();
     let master = format!("{name} {}", place(&after.leader));

@@ -12,8 +12,8 @@ use crate::session::{Replying, Session};
 /// A new connection moves to a front thread after this many consecutive data commands.
 const THRESHOLD_MIN: u32 = 64;
 const THRESHOLD_MAX: u32 = 4096;
-/// If a connection returns after fewer commands, the two moves were not worth their cost, and the
-/// connection's threshold doubles.
+/// If a connection returns to the main thread after fewer commands than this, the two moves were
+/// not worth their cost, and the connection's threshold doubles.
 const SHORT_STAY: u32 = 1024;
 /// A connection leaves the main thread between two pipelines, because a client may close without
 /// reading its replies. Only a pipeline of this many commands is interrupted for the move.
@@ -21,7 +21,7 @@ const ENDLESS_PIPELINE: u32 = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Placement {
-    /// The consecutive commands on the current thread that a front thread can execute.
+    /// The number of consecutive commands on the current thread that a front thread could execute.
     streak: u32,
     threshold: u32,
 }
@@ -33,7 +33,7 @@ impl Default for Placement {
 }
 
 impl Placement {
-    /// Returns the state after a move.
+    /// Returns the placement state for a connection that has just moved to another thread.
     pub(crate) fn moved(self, is_to_front: bool) -> Self {
         let threshold = match self.streak {
             _ if is_to_front => self.threshold,

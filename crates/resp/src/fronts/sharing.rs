@@ -62,7 +62,7 @@ impl Server {
         *current = new;
     }
 
-    /// Hands a front thread's counters over to the main thread.
+    /// Transfers a front thread's counters to the shared counters that the main thread collects.
     pub(super) fn report_counters(&self) {
         // Order matters: check for a reset under the lock, so that no count survives the reset.
         let reported = self.shared.front_counters.lock();

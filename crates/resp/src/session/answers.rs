@@ -18,13 +18,14 @@ use crate::replies::{Awaited, Due, Next};
 use crate::transaction::Splice;
 use crate::translated;
 
-/// A map with this many pairs is large, however small they are.
+/// A map with at least this many pairs counts as a large reply, however short the pairs are.
 const LONG_PAIRS: usize = PIECE_BYTES / 32;
 
 impl Session {
-    /// Answers the current command.
+    /// Queues `reply` as the reply to the current command, or an error if memory is insufficient.
     pub(crate) fn reply(&mut self, reply: Reply) {
-        // Local commands with large replies change nothing, so they can be refused.
+        // A command that the front-end executes itself changes nothing if its reply is large, so an
+        // error can safely replace that reply.
         let bytes = encode::bytes(&reply);
         if let Err(error) = self.replies.check_memory(bytes) {
             self.answer(&Err(error));
@@ -36,7 +37,7 @@ impl Session {
         }
     }
 
-    /// Answers the current command with a reply or a failure.
+    /// Counts the current command, and queues its reply or error unless the command is muted.
     pub(crate) fn answer(&mut self, answer: &Answer) {
         let of = self.end_command();
         self.count(of, answer);
@@ -45,7 +46,7 @@ impl Session {
         }
     }
 
-    /// Answers the current command with raw bytes.
+    /// Replies to the current command with the raw bytes that `write` produces, unless it is muted.
     pub(crate) fn answer_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
         self.end_command();
         if !self.muted {
@@ -53,8 +54,8 @@ impl Session {
         }
     }
 
-    /// Answers the last command, which may have taken several turns. It is counted as a call when
-    /// its first turn ends.
+    /// Replies to the latest command, which may have taken several polls of the connection. Such a
+    /// command was already counted as a call after its first poll, so it is not counted twice.
     pub(crate) fn answer_late(&mut self, of: Counted, answer: &Answer) {
         if self.under_way.replace(of).is_none() {
             self.server.counters.calls.take_back(of);
@@ -62,15 +63,15 @@ impl Session {
         self.answer(answer);
     }
 
-    /// Answers with an error that can't be muted, and then closes the connection.
+    /// Queues an error that CLIENT REPLY can't mute, and then closes the connection.
     pub(crate) fn end_with(&mut self, answer: &Answer) {
         self.count(None, answer);
         self.replies.push_last(answer);
         self.ending = true;
     }
 
-    /// Takes the node's answers, in order, as long as the client reads and fewer than `unsent_max`
-    /// bytes are unsent. Returns whether the connection has made progress.
+    /// Processes the node's responses in order, as long as the client reads and fewer than
+    /// `unsent_max` bytes are unsent. Returns whether the connection has made progress.
     pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>, unsent_max: usize) -> bool {
         let mut progress = std::mem::take(&mut self.has_more_answers);
         if self.meter.is_idle() && !self.replies.all_answered() {
@@ -101,7 +102,7 @@ impl Session {
         progress
     }
 
-    /// Handles one answer of the node.
+    /// Handles one response from the node, as `awaited` specifies.
     fn take_answer(&mut self, awaited: Awaited, answer: Answer) {
         match awaited {
             Awaited::Sent(of, due) => {
@@ -168,15 +169,15 @@ impl Session {
         }
     }
 
-    /// Moves messages to the output, as long as the client has little to read.
+    /// Moves queued pub/sub messages to the output buffer, as long as that buffer holds few bytes.
     pub(crate) fn move_messages(&mut self) {
-        // Order matters: a message must not overtake the confirmation of its topic.
+        // Order matters: a message must not overtake the confirmation of its subscription.
         if !matches!(self.blocked, Blocked::Subscribing(_)) {
             self.replies.move_messages(&mut self.subscriptions);
         }
     }
 
-    /// Sends an answer, unless its command is muted.
+    /// Sends `answer` to the client. If the command is muted, only updates the error statistics.
     pub(crate) fn deliver(&mut self, of: Counted, answer: Answer, due: Due) {
         if self.muted {
             self.count(Some(of), &answer);
@@ -186,7 +187,7 @@ impl Session {
         }
     }
 
-    /// Forgets an answer that nobody wants.
+    /// Drops the response to a muted command. A large response is freed on another thread.
     fn forget(&self, answer: Answer) {
         if answer
             .as_ref()
@@ -207,8 +208,8 @@ impl Session {
         }
     }
 
-    /// Executes the local commands of a transaction that the node has answered, and sends the
-    /// answer to EXEC, unless it is muted.
+    /// Once the node has responded to a transaction, executes the queued commands that the
+    /// front-end handles itself. Then sends the reply to EXEC, unless EXEC is muted.
     pub(crate) fn deliver_transaction(
         &mut self,
         splice: &Splice,
@@ -225,11 +226,11 @@ impl Session {
         self.await_transaction(exec, answer, missing);
     }
 
-    /// Sends the answer to a data command in the shape of the connection's protocol.
+    /// Sends the reply to a data command, converted to its RESP3 form if the connection uses RESP3.
     pub(crate) fn send_shaped(&mut self, of: Counted, answer: Answer, due: Due) {
         match answer {
             answer if self.replies.protocol != Protocol::Resp3 => self.send(Some(of), answer, due),
-            // Its lists are made while it is sent.
+            // The encoder turns each pair of this large map into an array while it sends the reply.
             Ok(Reply::Map(pairs)) if pairs.len() >= LONG_PAIRS && of.has_pairs() => {
                 self.send_as(Shape::Lists, Some(of), Ok(Reply::Map(pairs)), due);
             }
@@ -242,7 +243,7 @@ impl Session {
         }
     }
 
-    /// Encodes an answer that is first in the queue.
+    /// Encodes `answer` into the output buffer. All earlier replies must already be in that buffer.
     pub(crate) fn send(&mut self, of: Option<Counted>, answer: Answer, due: Due) {
         self.send_as(Shape::AsItIs, of, answer, due);
     }
@@ -250,7 +251,7 @@ impl Session {
     fn send_as(&mut self, shape: Shape, of: Option<Counted>, answer: Answer, due: Due) {
         let bytes = match &answer {
             Ok(Reply::Bulk(bytes) | Reply::Verbatim(_, bytes)) => bytes.len(),
-            // Only a script makes such a line.
+            // Only a script can return a status or error line of this length.
             Ok(line @ (Reply::Simple(_) | Reply::Error(_)))
                 if encode::bytes(line) >= PIECE_BYTES =>
             {

@@ -17,7 +17,8 @@ impl Session {
         Some(of)
     }
 
-    /// Counts EXEC, and the commands of its transaction if it took effect. Returns the former.
+    /// Records the statistics of EXEC, and of the queued commands if the transaction took effect.
+    /// Returns the statistics key of EXEC.
     pub(crate) fn count_transaction(&mut self, splice: &Splice, answer: &Answer) -> Counted {
         let exec = Counted::command(command::spec(Id::Exec));
         let mut commands = 0;
@@ -67,8 +68,8 @@ impl Session {
         }
     }
 
-    /// Records a CROSSSLOT error for the doctor. Only the command's name is kept, because every
-    /// user who may run INFO can read the record.
+    /// Records a CROSSSLOT error for `quorate doctor`. Only the command's name is kept, because
+    /// every user who may run INFO can read the record.
     #[cold]
     fn note_cross_slot(&self, of: Option<Counted>, error: &ReplyError) {
         if !is_cross_slot(error) {
@@ -80,13 +81,15 @@ impl Session {
         self.server.counters.cross_slot.borrow_mut().note(name, 1, now_ms);
     }
 
-    /// Brings the statistics up to date in the middle of a turn, for INFO.
+    /// Updates the command statistics before this poll of the connection ends, so that INFO is
+    /// current.
     pub(crate) fn read_meter(&mut self) {
         let now = self.server.env.clock.now();
         self.meter.read(now, false, &self.server.counters.calls);
     }
 
-    /// Ends a turn. The clock is read once for all of its commands.
+    /// Updates the statistics and the slow log at the end of a poll of the connection. The clock is
+    /// read once for all commands of that poll.
     pub(crate) fn end_turn(&mut self, executed: usize, has_read: bool) {
         let has_answered = self.meter.has_any() || self.replies.unsent_bytes() > 0;
         if executed == 0 && !has_read && !has_answered {
@@ -97,7 +100,7 @@ impl Session {
         if executed > 0 {
             self.server.counters.count_commands(now, executed as u64);
         }
-        // Time in which the client does not read is not the node's.
+        // Time spent waiting for the client to read its replies does not count as command latency.
         let is_unread = self.replies.is_output_full();
         self.time_answered(now);
         if is_unread {

@@ -23,7 +23,7 @@ use crate::transaction::Multi;
 use crate::translated::{self, Translation};
 use crate::words::{is, is_about_node};
 
-/// Commands that the node executes.
+/// The flags that mark a data command, which the node executes instead of the front-end.
 const DATA: Flags = Flags::READ.with(Flags::WRITE);
 
 impl Session {
@@ -51,7 +51,8 @@ impl Session {
             && self.replying == Replying::On
             && !self.only_listens()
             && !self.server.is_loading()
-            // Order matters: the end of loading changes the version of the users.
+            // Order matters: check for loading first, because `users_version` changes when loading
+            // ends.
             && self.access.is_free(self.server.users_version.get())
         {
             self.profile.command.set(Some(spec));
@@ -88,7 +89,7 @@ impl Session {
         }
     }
 
-    /// Makes every check, in the same order as Redis.
+    /// Executes a command on the slow path, which performs every check in the same order as Redis.
     fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> Flow {
         if !self.renew_access() {
             self.end_access();
@@ -121,7 +122,7 @@ impl Session {
             return self.refuse(spec, of, Ok(reply));
         }
         let flags = subcommand.map_or(spec.flags, |row| row.flags);
-        // A message would be lost, and nobody could tell.
+        // Pub/sub is refused during loading too, because a message would be lost without any error.
         let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
         if needs_member && self.server.is_loading() {
             return self.refuse(spec, of, Err(Error::loading()));
@@ -132,7 +133,8 @@ impl Session {
         }
         match self.await_confirmation(spec, args) {
             Poll::Pending => return Flow::Later,
-            // Workers of job queues survive a broken connection, but not an error.
+            // Close the connection instead of failing a blocking command: job queue workers
+            // reconnect after a disconnect, but exit after an error.
             Poll::Ready(Err(_)) if spec.may_wait(args) => {
                 self.ending = true;
                 return Flow::Done;
@@ -159,7 +161,8 @@ impl Session {
     fn carry_out(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
         match spec.id {
             Id::Multi => self.multi(),
-            // Order matters: its messages and functions must follow earlier commands.
+            // Order matters: a PUBLISH or a function change in the transaction must not overtake
+            // the connection's earlier commands.
             Id::Exec
                 if self.multi.as_ref().is_some_and(Multi::could_overtake)
                     && !self.replies.all_answered() =>
@@ -196,8 +199,8 @@ impl Session {
                 let stats = translated::function::stats(running, self.access.reads_all_keys());
                 self.submit_translation(spec, of, args, stats);
             }
-            // Order matters: a change goes through the root, and could reach a shard before this
-            // connection's earlier commands have run there.
+            // Order matters: the root group replicates these changes, so a change could reach a
+            // shard before this connection's earlier commands have run there.
             Id::Acl | Id::Function | Id::Config
                 if !self.replies.all_answered() && self.has_shards() =>
             {
@@ -221,7 +224,8 @@ impl Session {
         Flow::Done
     }
 
-    /// Hands a data command to the node, and awaits its answer.
+    /// Submits a data command to the node, and reserves a position for its reply in the reply
+    /// queue.
     fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
         if spec.family == Family::Search {
             self.search(spec, of, args);
@@ -252,14 +256,15 @@ impl Session {
         Flow::Done
     }
 
-    /// Charges the `bytes` of the request that is submitted next, until the request is answered.
+    /// Charges the `bytes` of the next submitted request to the connection's memory account, until
+    /// the node responds to that request.
     #[inline]
     pub(crate) fn charge_request(&mut self, bytes: usize) {
         let is_routed = self.server.is_sharded.get();
         self.replies.buffers.on_submit(self.replies.asked + 1, bytes, is_routed);
     }
 
-    /// Hands a data command to the node.
+    /// Submits a data command to the node.
     #[inline]
     pub(crate) fn submit(&mut self, spec: &'static Spec, args: Args<'_>) {
         if self.server.tap.is_active() {
@@ -270,7 +275,7 @@ impl Session {
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
     }
 
-    /// Submits the translation of a command.
+    /// Translates a command that the node does not implement, and submits the resulting command.
     fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
         if !self.may_translate(translated::bytes_at_most(spec, args)) {
             return self.translate_elsewhere(spec, of, args);
@@ -300,8 +305,8 @@ impl Session {
         let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
-        // One at a time, because making the reply keeps the node's thread busy, or because the next
-        // command may call a function that the shards have yet to copy.
+        // Block later commands, because building the reply keeps the node's thread busy, or because
+        // the next command may call a function that the shards have yet to copy.
         if finish.is_work() || is_copied {
             self.blocked = Blocked::Answers;
         }
@@ -313,16 +318,17 @@ impl Session {
         self.server.is_sharded.get() || !self.server.api().status().shards.is_empty()
     }
 
-    /// The format that the cluster writes.
+    /// Returns the version of the data format that the cluster currently writes.
     pub(crate) fn format(&self) -> u64 {
         self.server.api().status().format
     }
 
-    /// Answers an unknown command.
+    /// Replies to an unknown command with an error, or closes the connection if the input is HTTP.
     fn unknown(&mut self, args: Args<'_>) -> Flow {
         let name = args.at(0);
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
-            // As Redis: a browser that was tricked into talking to us is not answered.
+            // As in Redis, send no reply: a web page may have tricked a browser into connecting
+            // here.
             tracing::warn!(addr = %self.profile.addr, "HTTP on a Redis connection: closed");
             self.ending = true;
             return Flow::Done;
@@ -354,7 +360,7 @@ impl Session {
         Flow::Refused
     }
 
-    /// Answers a command that the decoder has discarded.
+    /// Replies with an error to an oversized command that the decoder has discarded.
     pub(crate) fn refuse_whole(&mut self, answer: &Answer) {
         self.muted = self.replying != Replying::On;
         if self.replying == Replying::Skip {
@@ -372,7 +378,7 @@ impl Session {
     }
 }
 
-/// The kind of answer that a data command gets.
+/// Classifies a data command as a write, a read, or a read that may return many elements.
 #[inline]
 fn due(spec: &'static Spec, args: Args<'_>) -> Due {
     let spec = spec.asked_for(args);

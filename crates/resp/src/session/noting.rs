@@ -13,11 +13,12 @@ use crate::diagnostics::slow_log::Entry;
 use crate::diagnostics::unanswered::{ARGUMENTS_MAX, Slow};
 use crate::stats;
 
-/// The name of a client is cut to this length in the slow log.
+/// The slow log truncates a client's name to this many characters.
 const NAME_CHARS_MAX: usize = 128;
 
 impl Session {
-    /// A command has come. Reads the clock, unless earlier commands are being timed.
+    /// Starts timing a new command. Reads the clock, unless earlier commands are already being
+    /// timed.
     #[inline]
     pub(super) fn begin_timing(&mut self) {
         if self.meter.is_idle() || self.unanswered.is_empty() {
@@ -31,7 +32,7 @@ impl Session {
         }
     }
 
-    /// A command was taken: it is executed, or queued in a transaction.
+    /// Reports an executed or queued command to the hot key sampler and to MONITOR clients.
     #[inline]
     pub(super) fn note_command(&self, spec: &'static Spec, args: Args<'_>) {
         let diagnostics = &self.server.shared.diagnostics;
@@ -45,14 +46,14 @@ impl Session {
 
     #[inline(never)]
     fn sample_key(&self, spec: &'static Spec, args: Args<'_>) {
-        // A search for the largest keys must not make them the hottest.
+        // Skip MEMORY USAGE, or a scan for the largest keys would make those keys appear hot.
         let is_data =
             spec.flags.has(Flags::READ.with(Flags::WRITE)) && spec.id != CommandId::Memory;
         let key = spec.key_positions(args).next().filter(|_| is_data).map(|at| args.at(at));
         self.server.hot_keys.sample(self.db, key, self.server.env.clock.now());
     }
 
-    /// As in Redis, monitors don't see the commands of administrators.
+    /// Sends a command to the MONITOR clients. As in Redis, administrative commands are omitted.
     #[cold]
     fn show_to_monitors(&self, spec: &'static Spec, args: Args<'_>) {
         let row = subcommands::find(spec.id, args.at(1));
@@ -64,11 +65,13 @@ impl Session {
         }
     }
 
-    /// For the slow log: EXEC, with the name and the first key of each of its commands.
+    /// Returns the arguments that the slow log shows for a transaction: EXEC, followed by the name
+    /// and the first key of each queued command.
     pub(super) fn outline_of_transaction(&self, exec: &[u8]) -> Option<OwnedArgs> {
         let commands = self.multi.as_ref()?.commands().take(ARGUMENTS_MAX);
         let words = commands.flat_map(|(spec, args)| {
-            // A shard channel has the position of a key, but other rights.
+            // Omit a shard channel: it has the position of a key, but key permissions don't cover
+            // it.
             let at = spec.key_positions(args).next().filter(|_| spec.family != Family::PubSub);
             let key = at.map(|at| args.at(at));
             [args.at(0)].into_iter().chain(key)
@@ -76,8 +79,8 @@ impl Session {
         Some(OwnedArgs::new([exec].into_iter().chain(words)))
     }
 
-    /// Times a command that was executed. The time for which a client chooses to wait does not
-    /// count.
+    /// Registers an executed command for the slow log. The time for which a blocking command waits
+    /// does not count.
     pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
         let waits = matches!(self.blocked, Blocked::Waiting { .. });
         self.note_unanswered(spec, args, if waits { 0 } else { self.replies.asked });
@@ -89,7 +92,8 @@ impl Session {
         self.unanswered.note(spec, args, answers, takes_all);
     }
 
-    /// Ends a turn.
+    /// At the end of a poll of the connection, measures the commands that have completed, and
+    /// records the slow commands.
     #[inline]
     pub(super) fn time_answered(&mut self, now: Mono) {
         let is_last_under_way = matches!(

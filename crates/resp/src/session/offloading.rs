@@ -14,17 +14,19 @@ use crate::transaction::Multi;
 use crate::translated::{self, Finish, LcsBudget, Translation};
 use crate::worker::{Job, Permit};
 
-/// An answer with more items is measured by the worker.
+/// The worker thread computes the encoded size of a response that has more items than this.
 const ITEMS_MAX: usize = 32 * 1024;
-/// So is a reply made, if it is made of more bytes than this. LCS takes the square of them.
+/// The worker thread builds the reply to a command such as DUMP or LCS if the node's response has
+/// more bytes than this. The limit is low because LCS takes quadratic time.
 const FINISHED_BYTES_MAX: usize = 2 * 1024;
-/// One turn of a connection translates so much, as [`translated::bytes_at_most`] counts it.
+/// The maximum number of bytes that one poll of a connection translates without the worker thread,
+/// as estimated by [`translated::bytes_at_most`].
 const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 
-/// An answer, and what [`encode::bytes`] says of its reply.
+/// A response from the node, and its size according to [`encode::bytes`].
 pub(crate) type Measured = (Answer, usize);
 
-/// A command that the worker translates.
+/// A command that the worker thread is translating into a node command.
 pub(crate) struct Translating {
     job: Job<(OwnedArgs, Result<Translation, Reply>)>,
     spec: &'static Spec,
@@ -32,7 +34,8 @@ pub(crate) struct Translating {
     muted: bool,
 }
 
-/// What is left of `allowed` after the items of `reply`; `None` if there are more.
+/// Subtracts the number of items in `reply`, including nested items, from `allowed`. Returns `None`
+/// if `reply` has more than `allowed` items.
 fn items_left(allowed: usize, reply: &Reply) -> Option<usize> {
     match reply {
         Reply::Array(items) | Reply::Set(items) => {
@@ -46,13 +49,14 @@ fn items_left(allowed: usize, reply: &Reply) -> Option<usize> {
     }
 }
 
-/// True for a reply that takes long to go through, or to free.
+/// Returns true if `reply` has so many items that traversing or freeing it would take long.
 pub(super) fn has_many_items(reply: &Reply) -> bool {
     items_left(ITEMS_MAX, reply).is_none()
 }
 
 impl Session {
-    /// The node's next answer, after the worker has done its part.
+    /// Polls for the node's next response. The worker thread first converts and measures a large
+    /// one.
     #[inline]
     pub(super) fn poll_prepared(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         let job = match &mut self.preparing {
@@ -67,7 +71,7 @@ impl Session {
         };
         let (answer, bytes) = ready!(job.poll(cx));
         self.preparing = None;
-        // The connection's own replies may still be added to those of a transaction.
+        // The size is not final for a transaction, if the front-end has yet to add its own replies.
         let may_grow = matches!(self.replies.next_other(), Some(Awaited::Multi { splice, .. }) if !splice.is_remote());
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
@@ -85,7 +89,8 @@ impl Session {
         }
     }
 
-    /// True if the next reply is computed from the node's answer.
+    /// Returns true if building the next reply from the node's response may be expensive, as for
+    /// LCS.
     fn is_next_made_here(&mut self) -> bool {
         match self.replies.next_other() {
             Some(Awaited::Translated { finish, .. }) => finish.is_work(),
@@ -100,7 +105,7 @@ impl Session {
             Some(Awaited::Multi { splice, .. }) => (Finish::Plain, splice.take_finishes()),
             _ => (Finish::Plain, Vec::new()),
         };
-        // An answer can't wait for a permit: no limit would count it meanwhile.
+        // Start the job even without a permit: no memory limit would count a waiting response.
         self.server.shared.worker.run(
             &*self.server.env.tasks,
             self.server.shared.worker.permit(),
@@ -118,14 +123,16 @@ impl Session {
         )
     }
 
-    /// Counts `bytes` for this turn; false if the worker must translate them.
+    /// Charges `bytes` to this poll's translation budget. Returns false if they don't fit, in which
+    /// case the worker thread must translate them.
     pub(super) fn may_translate(&mut self, bytes: usize) -> bool {
         let fits = self.translated_bytes + bytes <= TURN_TRANSLATED_BYTES_MAX;
         self.translated_bytes += if fits { bytes } else { 0 };
         fits
     }
 
-    /// The right to give the worker a job. Without it, the connection waits for that.
+    /// Takes a permit to submit a job to the worker thread. If no permit is available, blocks the
+    /// connection until one is, and returns `None`.
     fn take_permit(&mut self) -> Option<Permit> {
         let permit = self.permit.take().or_else(|| self.server.shared.worker.permit());
         if permit.is_none() {
@@ -134,7 +141,7 @@ impl Session {
         permit
     }
 
-    /// Has the worker translate a command. Later commands wait for that.
+    /// Translates a command on the worker thread, and blocks the connection until that job ends.
     pub(super) fn translate_elsewhere(
         &mut self,
         spec: &'static Spec,
@@ -151,7 +158,7 @@ impl Session {
         Flow::Done
     }
 
-    /// True if EXEC must wait until the worker has translated commands of its transaction.
+    /// Returns true if EXEC must wait for the worker thread to translate the queued commands.
     pub(super) fn translates_transaction_elsewhere(&mut self) -> bool {
         if self.may_translate(self.multi.as_ref().map_or(0, Multi::untranslated_bytes)) {
             return false;
@@ -166,7 +173,8 @@ impl Session {
         true
     }
 
-    /// Goes on with what has waited for the worker; false while it still waits.
+    /// Resumes the command that is waiting for the worker thread. Returns false if it must still
+    /// wait.
     pub(crate) fn poll_worker(&mut self, cx: &mut Context<'_>) -> bool {
         match &mut self.blocked {
             Blocked::TranslatingMulti(job) => {
@@ -191,7 +199,7 @@ impl Session {
         if self.ending {
             return true;
         }
-        // The user's rights may have changed meanwhile.
+        // The user's permissions may have changed during the translation.
         let denied = self.access.denial(spec, args).inspect(|it| self.note_denied(*it, spec, args));
         match denied.map_or(translation, |it| Err(it.reply(&self.access.name(), spec, args))) {
             Ok(translation) => self.submit_translation(spec, of, args, translation),

@@ -12,7 +12,7 @@ use crate::calls::Counted;
 use crate::denials::{Denial, Reason};
 
 impl Session {
-    /// `user` has sent a wrong password with `command`.
+    /// Records that a client has sent wrong credentials for `user` with `command` (AUTH or HELLO).
     pub(crate) fn note_failed_login(&self, command: &[u8], user: &[u8]) {
         self.note_denial(Reason::Auth, self.context(), command, user);
         self.server.audit.note(Outcome::Failed, || {
@@ -22,7 +22,8 @@ impl Session {
         });
     }
 
-    /// Notes a failed login if the client's certificate has names, but logs nobody in.
+    /// Records a failed login if the client's certificate contains names, but authenticates no
+    /// user.
     pub(crate) fn note_useless_certificate(&self) {
         let names = &self.certified_names;
         let Some(first) = names.first().filter(|_| !self.server.is_loading()) else { return };
@@ -36,7 +37,7 @@ impl Session {
         }
     }
 
-    /// A command was denied.
+    /// Records a command that the user's permissions deny, in ACL LOG and the audit log.
     pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
         let record = Record::of_denial(denied, spec, args);
         let row = match denied {
@@ -55,8 +56,9 @@ impl Session {
         self.server.audit.note(Outcome::Failed, || record.by(self.profile.actor()));
     }
 
-    /// Notes a denial if `error` reports one. The replica checks the permissions for a script's
-    /// calls and for a search index, so the error is all that the client's node learns.
+    /// Records a denial if `error` reports one. The replica checks the permissions for a script's
+    /// calls and for a search index, so the client's node learns of such a denial only from the
+    /// error.
     #[cold]
     pub(super) fn note_replica_denial(&self, error: &ReplyError) {
         if let Some(missing) = MissingPermission::in_script(error) {
@@ -66,7 +68,7 @@ impl Session {
         }
     }
 
-    /// Notes that the user may not access all keys of a search index.
+    /// Records a search that was denied because the user may not access all keys of the index.
     fn note_index_denial(&self) {
         self.note_denial(Reason::Key, self.context(), b"search index", &self.access.name());
         self.server.audit.note(Outcome::Failed, || {
@@ -80,7 +82,7 @@ impl Session {
             MissingPermission::Channel => (Reason::Channel, None),
             MissingPermission::Key => (Reason::Key, None),
         };
-        // A script can make up such an error, so only a name from the table is copied.
+        // A script can forge such an error, so only a name from the command table is logged.
         let spec = name.and_then(|name| command::lookup(name.as_bytes()));
         let name = spec.map(|spec| spec.name.to_ascii_lowercase());
         let object = name.as_deref().unwrap_or_default().as_bytes();
@@ -93,8 +95,8 @@ impl Session {
         });
     }
 
-    /// Notes a flush whose outcome is unknown. If it is applied later, the node no longer knows its
-    /// client.
+    /// Writes an audit record for a flush whose outcome is unknown. If the flush is applied later,
+    /// the node no longer knows which client sent it.
     #[cold]
     pub(super) fn note_unknown_flush(&self, of: Option<Counted>, failure: &Error) {
         let flushes = [CommandId::Flushall, CommandId::Flushdb, CommandId::Swapdb];

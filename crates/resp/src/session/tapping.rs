@@ -6,7 +6,8 @@ use quorate_api::{Args, Call, Consistency, OwnedCall, Spec, Transaction};
 use super::Session;
 use crate::blocked::Blocked;
 
-/// A blocking command with several keys, which a later watch must see while the command waits.
+/// A blocking command with several keys. A traffic observer (`quorate shard plan`) must see the
+/// command even if the observer starts while the command is already blocked.
 pub(crate) struct MultiKeyWait {
     /// The command, until it blocks. On a busy queue, most commands never block.
     call: Option<OwnedCall>,
@@ -14,7 +15,8 @@ pub(crate) struct MultiKeyWait {
 }
 
 impl MultiKeyWait {
-    /// Returns `None` for a command with one key, which no split can break.
+    /// Returns `None` for a command with one key, because a shard split cannot make it cross
+    /// shards.
     pub(crate) fn of(db: u8, spec: &'static Spec, args: Args<'_>) -> Option<Box<Self>> {
         spec.key_positions(args).nth(1)?;
         let consistency = Consistency::Configured;

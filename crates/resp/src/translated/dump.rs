@@ -6,8 +6,8 @@ use quorate_rdb::{Field, Piece, words};
 
 use super::{Finish, Translation};
 
-/// Translates DUMP. While the cluster's format has only strings, it uses GET, which older members
-/// know.
+/// Translates DUMP into KV.CONTENT. If the cluster's format version supports only strings, the
+/// translation is GET instead, which older members implement.
 pub(super) fn translate(args: Args<'_>, format: u64) -> Translation {
     let content = command::spec(CommandId::KvContent);
     let spec = if format < content.format { command::spec(CommandId::Get) } else { content };
@@ -23,7 +23,7 @@ pub(super) fn reply(value: &Reply) -> Reply {
     }
 }
 
-/// Reads the reply to KV.CONTENT.
+/// Converts the node's reply to KV.CONTENT into the pieces of a DUMP payload.
 fn pieces(content: &Reply) -> Option<Vec<Piece>> {
     let all = |replies: &[Reply]| replies.iter().map(bytes).collect::<Option<_>>();
     let piece = match content {
@@ -42,14 +42,16 @@ fn pieces(content: &Reply) -> Option<Vec<Piece>> {
     Some(vec![piece])
 }
 
-/// The pieces of a value whose content is its type and the words of its pieces.
+/// Decodes a stream or a JSON document, which KV.CONTENT returns as a type name followed by
+/// `words`.
 fn named(kind: &[u8], words: &[Reply]) -> Option<Vec<Piece>> {
-    // What is no string becomes an empty word, which is malformed.
+    // A reply that is not a bulk string becomes an empty word, which the decoder rejects.
     let mut words = words.iter().map(|word| bulk(word).unwrap_or_default());
     match Kind::from_name(kind)? {
         Kind::Stream => words::stream(&mut words),
         Kind::Json => words::document(words.next()?).map(|piece| vec![piece]),
-        // Released members answer these in shapes of their own.
+        // Released versions return each of these types in its own reply format, without a type
+        // name.
         Kind::String | Kind::List | Kind::Set | Kind::Zset | Kind::Hash => None,
     }
 }

@@ -32,8 +32,8 @@ fn ask(id: CommandId, words: &[&[u8]]) -> Translation {
     Translation { spec, args, finish: Finish::Plain }
 }
 
-/// Makes a change succeed that has been made already. Clients of Cluster send it to every master,
-/// and with shards several of these have the same libraries.
+/// Rewrites a library change so that it succeeds if it has already been applied. Cluster clients
+/// send the change to every master, but the masters of a sharded cluster share their libraries.
 pub(crate) fn repeatable(translation: Translation) -> Translation {
     let args = translation.args.as_args();
     match translation.spec.id {
@@ -111,7 +111,7 @@ fn restore(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(ask(CommandId::FunctionRestore, &Vec::from_iter(words)))
 }
 
-/// The payload of FUNCTION DUMP, from the node's list of libraries.
+/// Builds the payload of FUNCTION DUMP from the node's list of libraries.
 pub(super) fn dumped(reply: Reply) -> Reply {
     let Reply::Array(libraries) = &reply else { return reply };
     let codes = libraries.iter().filter_map(|library| match library {
@@ -121,9 +121,10 @@ pub(super) fn dumped(reply: Reply) -> Reply {
     Reply::Bulk(libraries::dump(codes).into())
 }
 
-/// FUNCTION STATS, while this function runs on the node.
+/// Translates FUNCTION STATS. `running` is the function that the node is executing, if any.
 pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Translation {
-    // After FCALL and the function's name come another client's keys and values.
+    // Redact everything after FCALL and the function's name: these are another client's keys and
+    // values.
     if let Some(running) = running.as_mut().filter(|it| !shows_arguments && it.command.len() > 2) {
         running.command.splice(2.., [crate::diagnostics::REDACTED.into()]);
     }
@@ -131,7 +132,7 @@ pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Tran
     Translation { finish, ..ask(CommandId::FunctionStats, &[]) }
 }
 
-/// Its reply, from the node's `counts`.
+/// Builds the reply to FUNCTION STATS from the node's `counts` of libraries and functions.
 pub(super) fn stated(running: Option<&Running>, counts: Reply) -> Reply {
     let field = |name: &'static str, value| (Reply::Bulk(name.into()), value);
     let running = running.map_or(Reply::Nil, |Running { name, command, duration }| {

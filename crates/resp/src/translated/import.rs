@@ -36,10 +36,10 @@ pub(super) fn caches(reply: &Reply) -> Reply {
     Reply::Array(prefixes.iter().map(pair).collect())
 }
 
-/// What a block with this translated command must watch: a step's block runs only after the step
-/// before it.
+/// Returns the watch that a transaction needs if it contains IMPORT STEP. The watch aborts the
+/// transaction unless the previous step is the last recorded step.
 pub(crate) fn watch(call: &OwnedCall) -> Option<Watch> {
-    // What is no number is no step, so the block does not run.
+    // A non-numeric argument matches no step, so the transaction aborts.
     let previous = || integer(call.args.as_args().at(1)).map_or(u64::MAX, i64::cast_unsigned);
     (call.spec.id == CommandId::ImportStep).then(|| Watch::of_import(previous()))
 }

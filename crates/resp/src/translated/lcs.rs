@@ -7,10 +7,10 @@ use super::{Finish, LcsBudget, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
-/// The limit on the product of both lengths, for all LCS of a transaction together. Other large
-/// replies wait meanwhile.
+/// The maximum product of the two strings' lengths, summed over all LCS commands in a transaction.
+/// Other large replies must wait while LCS runs on the worker thread.
 pub(super) const CELLS_MAX: usize = 1 << 24;
-// So the length of a common subsequence fits into a `u16`.
+// This bound ensures that the length of a common subsequence fits into a `u16`.
 const _: () = assert!(CELLS_MAX < 1 << 32);
 
 /// The options of LCS.
@@ -48,7 +48,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(Translation { spec, args, finish: Finish::Lcs(lcs) })
 }
 
-/// A run of bytes that both values have.
+/// A run of `length` bytes that occurs at offset `a` in one value and at offset `b` in the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Match {
     a: usize,
@@ -86,7 +86,7 @@ impl<'a> Table<'a> {
         self.cells.get(a * (self.b.len() + 1) + b).copied().unwrap_or_default()
     }
 
-    /// The matches of one longest common subsequence, the last first: the one that Redis finds.
+    /// Returns the matches of the same longest common subsequence that Redis finds, the last first.
     fn matches(&self) -> Vec<Match> {
         let mut matches = Vec::new();
         let (mut a, mut b) = (self.a.len(), self.b.len());
@@ -118,7 +118,7 @@ fn number(number: usize) -> Reply {
 }
 
 impl Lcs {
-    /// Makes the reply from the node's reply to MGET.
+    /// Computes the reply to LCS from the node's reply to MGET.
     pub(super) fn reply(self, values: &Reply, budget: &mut LcsBudget) -> Reply {
         // A key that does not exist is an empty value.
         let value = |reply: &Reply| match reply {
@@ -156,7 +156,8 @@ impl Lcs {
         Reply::Bulk(Bytes::from(parts.collect::<Vec<_>>().concat()))
     }
 
-    /// First and last position in both values, and the length if it is wanted.
+    /// Formats a match as its first and last position in each value, and its length for
+    /// WITHMATCHLEN.
     fn shown(self, Match { a, b, length }: Match) -> Reply {
         let range = |start| Reply::Array(vec![number(start), number(start + length - 1)]);
         let mut parts = vec![range(a), range(b)];

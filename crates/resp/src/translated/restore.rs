@@ -9,19 +9,21 @@ use super::{Finish, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
-/// A value with more pieces is large: the loop does not unpack it, and it goes into the log packed.
+/// A value with more pieces than this is written to the Raft log in packed form (KV.LOAD), so that
+/// the event loop does not have to unpack it.
 const FEW_PIECES: usize = 4;
-/// The bytes of a command that are left for a value.
+/// The part of a command's size limit that is available for the restored value.
 const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * KEY_BYTES_MAX;
-/// More than those, because a stream's payload may also have entries that were deleted.
+/// The limit for decompressing a payload. It exceeds `BYTES_MAX` because a stream's payload may
+/// also contain deleted entries.
 const UNPACKED_BYTES_MAX: usize = 4 * BYTES_MAX;
 
 #[derive(Default)]
 struct Options {
     replaces: bool,
-    /// The time to live is a point in time.
+    /// ABSTTL was specified, so the TTL argument is a Unix timestamp.
     is_absolute: bool,
-    /// IDLETIME or FREQ, for eviction.
+    /// The IDLETIME option. Like FREQ below, it only affects eviction.
     idle_seconds: Option<i64>,
     frequency: Option<i64>,
 }
@@ -52,11 +54,11 @@ fn options(args: Args<'_>) -> Result<Options, Reply> {
     Ok(options)
 }
 
-/// A payload's value, for one command.
+/// The decoded value of a payload, in the form that the node command requires.
 enum Value {
-    /// For SET or KV.RESTORE.
+    /// Decoded pieces, which are written with SET or KV.RESTORE.
     Pieces(Vec<Piece>),
-    /// For KV.LOAD.
+    /// Pieces that are each packed into one argument of KV.LOAD.
     Packed(Vec<Vec<u8>>),
 }
 
@@ -78,7 +80,8 @@ pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Tran
     }
 }
 
-/// Adds IDLETIME or FREQ to a write. A cluster that does not know them evicts nothing.
+/// Adds IDLETIME or FREQ to a write. If the cluster's format version is too old for these options,
+/// they are ignored, because such a cluster evicts nothing.
 fn with_uses(write: Translation, options: &Options, format: impl FnOnce() -> u64) -> Translation {
     let (spec, uses) =
         (command::spec(CommandId::KvUsed), [options.idle_seconds, options.frequency]);
@@ -132,7 +135,7 @@ fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
     Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore }
 }
 
-/// Reads a payload. That needs limits, because a short one can unpack to a huge value.
+/// Decodes a payload within size limits, because a short payload can decompress to a huge value.
 fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
     let mut dump =
         Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
@@ -164,7 +167,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
             return packed(pieces.into_iter().map(Ok).chain(rest)).map(Value::Packed);
         }
     }
-    // KV.RESTORE takes the groups of a stream in this order.
+    // KV.RESTORE requires a stream's consumer groups last, sorted by name.
     pieces.sort_by_cached_key(|piece| match piece {
         Piece::Group(group) => Some(group.name.clone()),
         _ => None,
@@ -173,7 +176,7 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
 }
 
 fn packed(pieces: impl Iterator<Item = Result<Piece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {
-    // For the length of an argument.
+    // The overhead per piece, which covers the encoded length of its argument.
     const PIECE_BYTES: usize = 16;
     let (mut all, mut bytes) = (Vec::new(), 0);
     for piece in pieces {

@@ -4,11 +4,11 @@
 use quorate_api::OwnedArgs;
 use quorate_api::audit::OpenRecord;
 
-/// An ACL SETUSER that waits for its answer.
+/// An ACL SETUSER that is waiting for the node's response.
 #[derive(Debug)]
 pub(crate) struct SetUser {
     pub(super) args: OwnedArgs,
-    /// Earlier attempts, which failed because another client changed the same user.
+    /// The number of earlier attempts, which failed because another client changed the same user.
     pub(super) tries: usize,
     pub(super) record: OpenRecord,
 }

@@ -2,7 +2,7 @@
 
 use quorate_env::Mono;
 
-/// Which commands wait, and until when.
+/// An active CLIENT PAUSE: when it ends, and whether it suspends only writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pause {
     pub(super) until: Mono,

@@ -4,21 +4,22 @@ use quorate_api::audit::OpenRecord;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::{Backup, Consistency};
 
-/// What REPLCONF has said.
+/// The options that the client has set with REPLCONF.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SyncOptions {
-    /// The client needs no length beforehand: a mark ends the file.
+    /// `capa eof`: the client accepts a file that ends with a mark instead of starting with a
+    /// length.
     pub(super) takes_mark: bool,
-    /// The client expects no commands after the file.
+    /// `rdb-only 1`: the client expects no replication stream after the file.
     pub(super) is_file_only: bool,
     pub(super) export: Export,
     pub(super) consistency: Option<Consistency>,
 }
 
-/// How far SYNC is.
+/// The progress of the RDB transfer for SYNC.
 pub(crate) enum Sending {
-    /// The node has not begun the file yet.
+    /// The export has been requested, but the node has not started to produce the file.
     Asked(Backing, Option<OpenRecord>),
-    /// It is being sent, and `mark` follows it.
+    /// The file is being sent. `mark` is sent after the file to signal its end.
     Parts { file: Backup, mark: String },
 }
