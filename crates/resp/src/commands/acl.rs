@@ -32,12 +32,12 @@ const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 
 /// A user as ACL commands report it. `default` is reported even if it has no stored record.
-struct Shown {
+struct UserView {
     name: Bytes,
     user: User,
 }
 
-impl From<&Arc<Known>> for Shown {
+impl From<&Arc<Known>> for UserView {
     fn from(known: &Arc<Known>) -> Self {
         Self { name: known.name.clone(), user: known.user.clone() }
     }
@@ -80,10 +80,10 @@ impl Session {
         User::implied(self.server.password.as_deref().map(str::as_bytes))
     }
 
-    fn user(&self, name: &[u8]) -> Option<Shown> {
+    fn user(&self, name: &[u8]) -> Option<UserView> {
         let implied =
-            || Shown { name: Bytes::from_static(DEFAULT_USER), user: self.implied_default() };
-        let known = self.server.users().get(name).map(Shown::from);
+            || UserView { name: Bytes::from_static(DEFAULT_USER), user: self.implied_default() };
+        let known = self.server.users().get(name).map(UserView::from);
         known.or_else(|| (name == DEFAULT_USER).then(implied))
     }
 

@@ -29,7 +29,7 @@ use crate::stats::Stats;
 use crate::words::is;
 
 /// The data from which the sections of one INFO reply are built.
-struct Facts<'a> {
+struct InfoData<'a> {
     session: &'a Session,
     status: Status,
     stats: Stats,
@@ -38,7 +38,7 @@ struct Facts<'a> {
 }
 
 /// Writes a section's lines.
-type Section = fn(&Facts<'_>, &mut Lines);
+type Section = fn(&InfoData<'_>, &mut Lines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
 const SECTIONS: [(&str, Section); 18] = [
@@ -94,7 +94,7 @@ impl Lines {
     }
 
     /// Writes how much each counter has grown since the last CONFIG RESETSTAT.
-    fn put_counters_since_reset(&mut self, facts: &Facts<'_>, category: Category) {
+    fn put_counters_since_reset(&mut self, facts: &InfoData<'_>, category: Category) {
         let at_reset = facts.session.server.counters.status_at_reset.borrow();
         for counter in category.counters() {
             let Some(name) = counter.info else { continue };
@@ -111,7 +111,7 @@ impl Session {
         if args.len() == 2 && args.at(1) == b"SENTINEL" {
             return text(String::new());
         }
-        let facts = Facts {
+        let facts = InfoData {
             session: self,
             status: self.server.api().status(),
             stats: self.server.stats(),
@@ -139,14 +139,14 @@ impl Session {
     }
 }
 
-fn modules(_: &Facts<'_>, lines: &mut Lines) {
+fn modules(_: &InfoData<'_>, lines: &mut Lines) {
     const DETAILS: &str = "api=1,filters=0,usedby=[],using=[],options=[]";
     for (name, version) in super::modules::MODULES {
         lines.put("module", format_args!("name={name},ver={version},{DETAILS}"));
     }
 }
 
-fn server(facts: &Facts<'_>, lines: &mut Lines) {
+fn server(facts: &InfoData<'_>, lines: &mut Lines) {
     let server = &facts.session.server;
     let settings = server.settings.borrow();
     let port = settings.iter().find(|setting| setting.name == "port");
@@ -178,7 +178,7 @@ fn server(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn clients(facts: &Facts<'_>, lines: &mut Lines) {
+fn clients(facts: &InfoData<'_>, lines: &mut Lines) {
     let server = &facts.session.server;
     let profiles = server.shared.registry.all();
     let blocked = profiles.iter().filter(|profile| profile.blocked.get()).count();
@@ -215,7 +215,7 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{}.{:02}%", hundredths / 100, hundredths % 100)
 }
 
-fn memory(facts: &Facts<'_>, lines: &mut Lines) {
+fn memory(facts: &InfoData<'_>, lines: &mut Lines) {
     let used = facts.status.engine_memory_bytes;
     // In Redis, 0 means that there is no limit.
     let max = Some(facts.status.max_memory_bytes).filter(|max| *max != u64::MAX).unwrap_or(0);
@@ -260,7 +260,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
 }
 
 /// Writes the CPU time of the process. The section is empty if that time is unknown.
-fn cpu(facts: &Facts<'_>, lines: &mut Lines) {
+fn cpu(facts: &InfoData<'_>, lines: &mut Lines) {
     let Some(usage) = &facts.usage else { return };
     let parts = [
         ("", usage.cpu),
@@ -275,7 +275,7 @@ fn cpu(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
+fn persistence(facts: &InfoData<'_>, lines: &mut Lines) {
     let status = &facts.status;
     lines.put("loading", u8::from(status.loading));
     lines.put("async_loading", 0);
@@ -298,7 +298,7 @@ fn persistence(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("aof_current_size", status.log_bytes);
 }
 
-fn stats(facts: &Facts<'_>, lines: &mut Lines) {
+fn stats(facts: &InfoData<'_>, lines: &mut Lines) {
     let stats = &facts.stats;
     lines.put("total_connections_received", stats.connections_accepted);
     lines.put("total_commands_processed", stats.commands);
@@ -328,7 +328,7 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("tracking_total_prefixes", tracked.prefixes);
 }
 
-fn replication(facts: &Facts<'_>, lines: &mut Lines) {
+fn replication(facts: &InfoData<'_>, lines: &mut Lines) {
     let status = &facts.status;
     if let Some(others) = facts.session.server.replicas(status) {
         lines.put("role", "master");
@@ -365,7 +365,7 @@ fn replication(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("master_repl_offset", status.applied);
 }
 
-fn commandstats(facts: &Facts<'_>, lines: &mut Lines) {
+fn commandstats(facts: &InfoData<'_>, lines: &mut Lines) {
     let calls = &facts.session.server.counters.calls;
     calls.follow_scripts(&facts.status.script_calls);
     for (name, tally) in calls.all() {
@@ -373,7 +373,7 @@ fn commandstats(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn latencystats(facts: &Facts<'_>, lines: &mut Lines) {
+fn latencystats(facts: &InfoData<'_>, lines: &mut Lines) {
     for (name, tally) in facts.session.server.counters.calls.all() {
         if let Some(percentiles) = tally.percentiles() {
             lines.put(&format!("latency_percentiles_usec_{name}"), percentiles);
@@ -381,13 +381,13 @@ fn latencystats(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn errorstats(facts: &Facts<'_>, lines: &mut Lines) {
+fn errorstats(facts: &InfoData<'_>, lines: &mut Lines) {
     for (word, count) in &facts.stats.errors {
         lines.put(&format!("errorstat_{word}"), format_args!("count={count}"));
     }
 }
 
-fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
+fn cluster(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(facts.session.server.is_cluster_mode));
     // `quorate import` uses these slot ranges to group its keys by shard.
     let slots = Vec::from_iter(facts.status.shards.iter().map(|shard| shard.slots.to_string()));
@@ -401,7 +401,7 @@ fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {
+fn sentinel(facts: &InfoData<'_>, lines: &mut Lines) {
     let server = &facts.session.server;
     let topology = server.api().topology();
     let group = topology.own_group();
@@ -412,7 +412,7 @@ fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn keyspace(facts: &Facts<'_>, lines: &mut Lines) {
+fn keyspace(facts: &InfoData<'_>, lines: &mut Lines) {
     for (db, keys, expires) in &facts.status.databases {
         lines.line(&format!("db{db}:keys={keys},expires={expires},avg_ttl=0"));
     }
@@ -465,7 +465,7 @@ fn alarm(lines: &mut Lines, Alarm { kind, text, advice, .. }: &Alarm) {
     lines.put(&format!("advice_{kind}"), advice);
 }
 
-fn raft(facts: &Facts<'_>, lines: &mut Lines) {
+fn raft(facts: &InfoData<'_>, lines: &mut Lines) {
     let status = &facts.status;
     lines.put("node_id", &status.id);
     lines.put("node", status.node);
@@ -545,7 +545,7 @@ fn members(lines: &mut Lines, status: &Status) {
 }
 
 /// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
-fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
+fn metrics(facts: &InfoData<'_>, lines: &mut Lines) {
     let shows_users = Sight::of(&facts.session.access).has(Kind::Users);
     for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {

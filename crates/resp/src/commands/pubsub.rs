@@ -22,7 +22,7 @@ use crate::transaction::Splice;
 use crate::words::{is, shown};
 
 /// The pending replies to a transaction's pub/sub commands, with their positions in EXEC's reply.
-pub(crate) type Missing = Vec<(usize, Telling)>;
+pub(crate) type PendingReplies = Vec<(usize, Telling)>;
 
 /// The estimated size of a subscription confirmation, excluding the channel name.
 const CONFIRMATION_BYTES: usize = 64;
@@ -214,8 +214,8 @@ impl Session {
         splice: &Splice,
         answer: Answer,
         mut local: impl FnMut(&mut Self, &'static Spec, Args<'_>) -> Reply,
-    ) -> (Answer, Missing) {
-        let mut missing = Missing::new();
+    ) -> (Answer, PendingReplies) {
+        let mut missing = PendingReplies::new();
         let answer = splice.splice(answer, |at, spec, args| {
             let told = match spec.id {
                 Id::Publish | Id::Spublish => match message(spec, args) {
@@ -238,7 +238,12 @@ impl Session {
 
     /// Sends the reply to EXEC once the `missing` replies are available. No later reply is queued,
     /// because a transaction with front-end commands blocks the connection until EXEC completes.
-    pub(crate) fn await_transaction(&mut self, exec: Counted, answer: Answer, missing: Missing) {
+    pub(crate) fn await_transaction(
+        &mut self,
+        exec: Counted,
+        answer: Answer,
+        missing: PendingReplies,
+    ) {
         let completed = async move {
             let Ok(Reply::Array(mut replies)) = answer else { return answer };
             let mut bytes = 0;

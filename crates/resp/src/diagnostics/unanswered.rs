@@ -27,7 +27,7 @@ const BYTES_MAX: usize = 32 * 1024;
 const IDLE_BYTES_MAX: usize = 512;
 
 #[derive(Debug)]
-struct Noted {
+struct PendingCommand {
     spec: &'static Spec,
     /// The command is complete once the connection has received this many responses from the node.
     answers: u64,
@@ -38,7 +38,7 @@ struct Noted {
 
 #[derive(Debug, Default)]
 pub(crate) struct Unanswered {
-    commands: VecDeque<Noted>,
+    commands: VecDeque<PendingCommand>,
     /// The saved arguments, each encoded as its full length (`u32`) followed by its first bytes.
     words: Vec<u8>,
     /// When the client began to wait for the node. `None` while the client does not read its
@@ -66,7 +66,7 @@ fn never_waits(spec: &Spec) -> bool {
 }
 
 /// A completed command whose duration has reached the threshold for diagnostics.
-pub(crate) struct Slow {
+pub(crate) struct SlowCommand {
     pub(crate) spec: &'static Spec,
     pub(crate) words: Vec<Bytes>,
     pub(crate) took: Duration,
@@ -93,7 +93,7 @@ impl Unanswered {
     ) {
         let keeps = self.is_empty() || takes_all || is_costly(spec);
         let bytes = if keeps { self.keep_arguments(spec, args) } else { 0 };
-        self.commands.push_back(Noted { spec, answers, arguments: args.len(), bytes });
+        self.commands.push_back(PendingCommand { spec, answers, arguments: args.len(), bytes });
     }
 
     /// Saves a truncated copy of `args` with secrets redacted, and returns the size of the copy.
@@ -131,12 +131,12 @@ impl Unanswered {
         count: usize,
         (took, threshold): (Duration, Duration),
         execution_time: impl Fn(u64) -> Duration,
-    ) -> impl Iterator<Item = Slow> {
+    ) -> impl Iterator<Item = SlowCommand> {
         let commands = self.commands.iter().take(count);
-        let executed = move |noted: &Noted| {
+        let executed = move |noted: &PendingCommand| {
             if is_for_node(noted.spec) { execution_time(noted.answers) } else { Duration::ZERO }
         };
-        let rank = |(at, noted): &(usize, &Noted)| {
+        let rank = |(at, noted): &(usize, &PendingCommand)| {
             let spec = noted.spec;
             let may_be = matches!(spec.id, CommandId::Debug | CommandId::Lcs) || !never_waits(spec);
             (executed(noted), may_be, is_costly(spec), Reverse(*at))
@@ -151,7 +151,12 @@ impl Unanswered {
             let is_work = never_waits(spec) && spec.id != CommandId::Info;
             let executed = if is_work { took } else { executed };
             let words = self.words.get(end - noted.bytes..end).unwrap_or_default();
-            (took >= threshold).then(|| Slow { spec, words: shown(noted, words), took, executed })
+            (took >= threshold).then(|| SlowCommand {
+                spec,
+                words: shown(noted, words),
+                took,
+                executed,
+            })
         })
     }
 
@@ -167,13 +172,13 @@ impl Unanswered {
         // Keep the buffers after a pipeline, because the client will probably send another one.
         if count == 1 && self.words.capacity() > IDLE_BYTES_MAX {
             self.words.shrink_to(IDLE_BYTES_MAX);
-            self.commands.shrink_to(IDLE_BYTES_MAX / size_of::<Noted>());
+            self.commands.shrink_to(IDLE_BYTES_MAX / size_of::<PendingCommand>());
         }
     }
 }
 
 /// Decodes a command's saved arguments, and marks truncations as the slow log of Redis does.
-fn shown(noted: &Noted, mut words: &[u8]) -> Vec<Bytes> {
+fn shown(noted: &PendingCommand, mut words: &[u8]) -> Vec<Bytes> {
     let mut shown = Vec::new();
     while let Some((length, rest)) = words.split_first_chunk() {
         let length = u32::from_le_bytes(*length) as usize;

@@ -10,7 +10,7 @@ use super::Session;
 use crate::blocked::Blocked;
 use crate::commands::subcommands;
 use crate::diagnostics::slow_log::Entry;
-use crate::diagnostics::unanswered::{ARGUMENTS_MAX, Slow};
+use crate::diagnostics::unanswered::{ARGUMENTS_MAX, SlowCommand};
 use crate::stats;
 
 /// The slow log truncates a client's name to this many characters.
@@ -119,7 +119,7 @@ impl Session {
         let execution_time =
             |answer| self.node.execution_time(self.replies.taken.saturating_sub(answer));
         for slow in self.unanswered.slow(count, (took, threshold), execution_time) {
-            let Slow { spec, words, took, executed } = slow;
+            let SlowCommand { spec, words, took, executed } = slow;
             let is_fast = spec.flags.has(Flags::FAST) && spec.id != CommandId::Exec;
             let event = if is_fast { "fast-command" } else { "command" };
             diagnostics.spikes.lock().note(event, at_s, took);

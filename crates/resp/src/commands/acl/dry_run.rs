@@ -4,7 +4,7 @@ use quorate_api::command::{self, Flags};
 use quorate_api::search::{Request, declared_prefixes, restrict};
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply};
 
-use super::Shown;
+use super::UserView;
 use crate::calls::Counted;
 use crate::commands::subcommands;
 use crate::replies::{Awaited, Due};
@@ -44,7 +44,7 @@ impl Session {
 
     fn verdict(&self, args: Args<'_>) -> Result<Verdict, Reply> {
         let (name, command) = (args.at(2), args.at(3));
-        let Shown { name, user } = self
+        let UserView { name, user } = self
             .user(name)
             .ok_or_else(|| Reply::err(format!("User '{}' not found", shown(name))))?;
         let spec = command::lookup(command).filter(|spec| !spec.flags.has(Flags::INTERNAL));

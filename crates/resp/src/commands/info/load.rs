@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use quorate_api::Figures;
 
-use super::{Facts, Lines};
+use super::{InfoData, Lines};
 use crate::diagnostics::sight::{Kind, Sight};
 
 const POOL_METRICS: [&str; 3] =
     ["buffer_pool_used_bytes", "buffer_pool_limit_bytes", "buffer_pool_evictions_total"];
 
-pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
+pub(super) fn describe(facts: &InfoData<'_>, lines: &mut Lines) {
     let access = &facts.session.access;
     let (shows_users, own) = (Sight::of(access).has(Kind::Users), access.name());
     // A label with an escape sequence differs from the name that the label represents.

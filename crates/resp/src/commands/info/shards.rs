@@ -4,9 +4,9 @@
 use quorate_api::Status;
 use quorate_api::shards::ShardStatus;
 
-use super::{Facts, Lines, members, one_line};
+use super::{InfoData, Lines, members, one_line};
 
-pub(super) fn describe(facts: &Facts<'_>, lines: &mut Lines) {
+pub(super) fn describe(facts: &InfoData<'_>, lines: &mut Lines) {
     lines.put("num_shards", facts.status.shards.len());
     facts.usage.iter().for_each(|usage| lines.put("cores", usage.cores));
     if let Some(load) = facts.session.server.env.tasks.cpu_load() {
