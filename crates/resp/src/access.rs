@@ -14,12 +14,12 @@ use crate::strangers::STRANGER_TIME;
 /// The user as which a client has logged in.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Who {
-    /// Nobody yet.
+    /// The client has not logged in.
     #[default]
     Stranger,
-    /// The `default` user, which nobody has changed.
+    /// The implicit `default` user, for which no ACL rules are stored.
     Implied,
-    /// The `default` user on a node with `--unlock`, where its record does not count.
+    /// The `default` user on a node started with `--unlock`, which ignores that user's ACL rules.
     Unlocked,
     Known(Arc<Known>),
 }
@@ -38,15 +38,15 @@ impl From<Caller> for Who {
 #[derive(Default)]
 pub(crate) struct Access {
     who: Who,
-    /// The version of the users at the last check.
+    /// The value of `Server::users_version` when the login was last checked.
     seen: u64,
-    /// The same version if the user has all rights; 0 if each command must be checked.
+    /// Equals `seen` if the user is unrestricted, or 0 if every command needs an ACL check.
     free_at: u64,
-    /// The client logged in before the node had loaded the users.
+    /// The client logged in before the node had loaded the ACL users.
     is_early: bool,
     /// Fires when a client that has not logged in must be closed.
     alarm: Option<Sleep>,
-    /// The node has already tried to catch up for the credentials of the next command.
+    /// The next command's login has already waited for the node to catch up with the leader.
     pub(crate) has_waited: bool,
 }
 
@@ -63,17 +63,17 @@ impl Access {
         self.who
     }
 
-    /// True for a client that may do more than log in.
+    /// Returns whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
         !matches!(self.who, Who::Stranger)
     }
 
-    /// True for the `default` user without a record.
+    /// Returns whether the user is `default` and has no stored ACL rules.
     pub(crate) fn is_implied(&self) -> bool {
         matches!(self.who, Who::Implied)
     }
 
-    /// True when commands need no check, as long as the users have this version.
+    /// Returns whether commands can skip the ACL check while the ACL users are at `version`.
     #[inline]
     pub(crate) fn is_free(&self, version: u64) -> bool {
         self.free_at == version
@@ -87,8 +87,8 @@ impl Access {
         }
     }
 
-    /// True when a message may be published on `channel`. This is checked at the last moment,
-    /// because the message may have waited for earlier commands.
+    /// Returns whether the user may publish on `channel`. Callers check this just before
+    /// publishing, because the message may have waited for earlier commands.
     pub(crate) fn may_reach(&self, channel: &[u8]) -> bool {
         match &self.who {
             Who::Stranger => false,
@@ -106,7 +106,7 @@ impl Access {
         }
     }
 
-    /// True when the user may see the keys and values of all others.
+    /// Returns whether the user may read every key.
     pub(crate) fn reads_all_keys(&self) -> bool {
         match &self.who {
             Who::Stranger => false,
@@ -115,7 +115,7 @@ impl Access {
         }
     }
 
-    /// True when the user may hear what is said on any channel.
+    /// Returns whether the user may subscribe to every channel.
     pub(crate) fn hears_all_channels(&self) -> bool {
         match &self.who {
             Who::Stranger => false,
@@ -143,7 +143,7 @@ impl Access {
         }
     }
 
-    /// The right that the user lacks for `args`, if any.
+    /// Returns the permission that the user is missing for this command, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
             Who::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
@@ -195,8 +195,9 @@ impl Session {
         self.log_in(caller.map_or(Who::Stranger, Who::from), proof);
     }
 
-    /// Updates the connection's rights if the users have changed. False when it must be closed: its
-    /// user is gone, its login was wrong, or it has a subscription that is now forbidden.
+    /// Updates the connection's permissions if the ACL users have changed. Returns false if the
+    /// connection must close, for example because its user was deleted, its login was invalid, or
+    /// one of its subscriptions is now forbidden.
     pub(crate) fn renew_access(&mut self) -> bool {
         if self.access.seen == self.server.users_version.get() {
             return true;
@@ -212,8 +213,8 @@ impl Session {
             {
                 self.log_in_unasked();
             }
-            // The client has sent the password from the file, which stays valid on an unlocked
-            // node.
+            // The client used the configured password, which `--unlock` keeps valid even though
+            // `default` now has ACL rules.
             Who::Implied if default.is_some() && self.server.logins.is_unlocked() => {
                 self.log_in(Who::Unlocked, Proof::Nothing);
             }
@@ -224,17 +225,17 @@ impl Session {
             }
             who @ (Who::Stranger | Who::Unlocked) => self.speak_for(who.clone()),
             Who::Known(before) => match users.get(&before.name) {
-                // A blocked command was checked under the old rights.
+                // The client's blocked command was authorized with the old permissions.
                 Some(known)
                     if known.acl_version != before.acl_version && self.node.is_waiting() =>
                 {
                     return false;
                 }
-                // With its first record, `default` stays the same user.
+                // Storing the first ACL rules for `default` does not make it a different user.
                 Some(known) if known.born == before.born || before.born == 0 => {
                     self.speak_for(Who::Known(Arc::clone(known)));
                 }
-                // `default` was a user only while etcd's authentication was enabled.
+                // `default` had stored rules only while etcd authentication was enabled.
                 None if before.name == DEFAULT_USER => self.speak_for(Who::Implied),
                 _ => return false,
             },
@@ -245,10 +246,10 @@ impl Session {
             .all(|topic| known.user.may_hear(&topic.name, topic.kind == TopicKind::Pattern))
     }
 
-    /// The node has caught up. If the login is still valid, it now stays so even when its password
-    /// is removed, as in Redis.
+    /// Confirms the login once the node has caught up with the leader. As in Redis, a confirmed
+    /// login stays valid even if its password is removed later.
     pub(crate) fn confirm_login(&mut self) {
-        // Order matters: the server follows the users only after it has seen the end of loading.
+        // Order matters: this call subscribes the server to ACL changes once loading has finished.
         self.server.is_loading();
         if !self.renew_access() {
             return self.end_access();
@@ -257,7 +258,7 @@ impl Session {
         self.speak_for(self.access.who.clone());
     }
 
-    /// `Ready` when a client has not logged in for too long.
+    /// Returns `Ready` when an unauthenticated client has exceeded the login timeout.
     pub(crate) fn poll_stranger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(alarm) = &mut self.access.alarm else { return Poll::Pending };
         ready!(alarm.as_mut().poll(cx));
@@ -265,7 +266,8 @@ impl Session {
         Poll::Ready(())
     }
 
-    /// Ends a connection that has lost its rights. Replies to earlier commands are still sent.
+    /// Closes a connection that has lost its permissions. Replies to earlier commands are still
+    /// sent.
     pub(crate) fn end_access(&mut self) {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
         self.end_transaction();

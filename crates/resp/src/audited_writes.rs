@@ -15,7 +15,7 @@ use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, T
 use crate::registry::Profile;
 use crate::server::Server;
 
-/// Opens the node's session for a connection.
+/// Opens a connection's session with the node, and wraps the session if writes are audited.
 pub(crate) fn open(server: &Server, profile: &Arc<Profile>) -> Box<dyn Session> {
     let node = server.open_session();
     if !server.audit.wants_writes() {
@@ -29,7 +29,7 @@ struct AuditedSession {
     node: Box<dyn Session>,
     audit: Audit,
     profile: Arc<Profile>,
-    /// One element for each answer that the node owes.
+    /// The audit records of each request that the node has not responded to yet, oldest first.
     unanswered: VecDeque<Submission>,
 }
 

@@ -20,7 +20,7 @@ use crate::subscribing::Subscribing;
 use crate::transaction::{Multi, Splice};
 use crate::worker::{Job, Queueing};
 
-/// The reply to WAIT.
+/// Converts the node's replica count into the reply to WAIT.
 fn replicas(reply: AdminReply) -> Reply {
     match reply {
         AdminReply::Replicas(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)),
@@ -35,7 +35,7 @@ fn replicas(reply: AdminReply) -> Reply {
     }
 }
 
-/// The reply to SCRIPT KILL.
+/// Converts the node's response into the reply to SCRIPT KILL.
 fn killed(reply: &AdminReply) -> Reply {
     match reply {
         AdminReply::Done => Reply::Ok,
@@ -43,43 +43,43 @@ fn killed(reply: &AdminReply) -> Reply {
     }
 }
 
-/// Why no command is executed.
+/// The reason why a connection cannot execute its next command.
 pub(crate) enum Blocked {
     /// The connection is not blocked.
     No,
-    /// All earlier commands must be answered first.
+    /// The next command must wait for the replies to all earlier commands.
     Answers,
     /// The connection moves to another thread once all earlier commands are answered.
     Moving,
-    /// The worker translates a large command.
+    /// The worker thread is translating a large command into a command that the node implements.
     Translating(Translating),
-    /// It translates commands of the transaction for which EXEC has come.
+    /// EXEC is waiting while the worker thread translates the transaction's commands.
     TranslatingMulti(Job<Multi>),
-    /// It has too many jobs to take one of these.
+    /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
     Worker(Queueing),
-    /// SUBSCRIBE or UNSUBSCRIBE of many topics.
+    /// A SUBSCRIBE or UNSUBSCRIBE is being executed in several steps.
     Subscribing(Box<Subscribing>),
     /// A blocking command, such as BLPOP.
     Waiting {
-        /// How it was ended before its time.
+        /// Set if CLIENT UNBLOCK or the node has ended the command before its timeout.
         ended: Option<Unblocked>,
         multi_key: Option<Box<MultiKeyWait>>,
     },
-    /// The login must be confirmed.
+    /// The next command must wait until the login has been rechecked after a read barrier.
     Confirmation,
-    /// The node catches up before it rejects a login.
+    /// The credentials are unknown, so the node catches up with the leader before rejecting them.
     Login(Sleep),
     /// WAIT or WAITAOF.
     Replicas {
         command: CommandId,
         administering: Administering,
         muted: bool,
-        /// It has no timeout, so it ends when the client disconnects.
+        /// The command has no timeout, so the wait is abandoned if the client disconnects.
         forever: bool,
     },
     /// SCRIPT KILL.
     Kill { administering: Administering, muted: bool },
-    /// A transaction with a WAIT has taken effect, and the node counts the replicas that have it.
+    /// A transaction that contains WAIT has been applied, and the node is counting its replicas.
     Multi { administering: Administering, answer: Answer, splice: Splice, muted: bool },
     /// SYNC, until it fails or the connection ends.
     Sync(Box<Sending>),
@@ -88,13 +88,14 @@ pub(crate) enum Blocked {
     /// DEBUG SLEEP.
     Sleep {
         sleep: Sleep,
-        /// The reply OK was given already (within EXEC), or is not wanted.
+        /// No reply is sent, because EXEC has already returned the OK or CLIENT REPLY suppresses
+        /// it.
         muted: bool,
     },
 }
 
 impl Session {
-    /// Unblocks the connection if its wait is over, and returns true then.
+    /// Unblocks the connection if its wait is over. Returns whether the connection made progress.
     pub(crate) fn poll_blocked(&mut self, cx: &mut Context<'_>) -> bool {
         if self.profile.unblocked.get().is_some()
             && let Some(how) = self.profile.unblocked.replace(None)
@@ -163,17 +164,18 @@ impl Session {
         self.profile.blocked.set(false);
         self.profile.in_wait.set(false);
         if !muted {
-            // Nothing is queued before it: the command waited for that.
+            // The reply can bypass the queue, because the command waited for all earlier replies.
             self.send(None, answer, Due::Write);
         }
         true
     }
 
-    /// Looks at a blocking command. True if it has ended, or may have an answer now.
+    /// Polls a blocking command. Returns true if the command has finished or was just cancelled.
     fn poll_waiting(&mut self) -> bool {
         let waits = !self.replies.all_answered();
-        // A node sends its blocked clients away, but not those that wait on other machines. A user
-        // can be deleted after the command was submitted and before the command blocked.
+        // A node that shuts down releases its own blocked clients, but not clients whose command
+        // waits on another node. Also, a user can be deleted after the command was submitted and
+        // before the command blocked.
         let must_close =
             self.server.is_draining() || !self.access.is_known() || self.misses_invalidations();
         if let Blocked::Waiting { ended: ended @ None, .. } = &mut self.blocked
@@ -199,7 +201,8 @@ impl Session {
         !waits
     }
 
-    /// The answer of a command that may have waited.
+    /// Handles the node's response to a blocking command: sends the reply, or closes the
+    /// connection.
     pub(crate) fn end_waiting(&mut self, of: Counted, due: Due, answer: Answer) {
         self.meter.answered(of);
         let ended = if let Blocked::Waiting { ended, .. } = self.blocked { ended } else { None };
@@ -214,7 +217,8 @@ impl Session {
                 tracing::debug!(addr = %self.profile.addr, %error, "closed: its wait has failed");
                 self.ending = true;
             }
-            // A client that waits without a timeout is not prepared for a nil.
+            // Close without a reply, because a client that blocks without a timeout does not expect
+            // nil.
             Ok(Reply::NilArray) if ended == Some(Unblocked::Close) => self.ending = true,
             Ok(Reply::NilArray) if ended == Some(Unblocked::Error) => self.tell_unblocked(),
             answer if self.muted => self.deliver(of, answer, due),
@@ -231,7 +235,7 @@ impl Session {
         }
     }
 
-    /// Answers a transaction with a WAIT, now that the replicas are counted.
+    /// Sends the EXEC reply of a transaction that contains WAIT, once the replicas are counted.
     fn finish_transaction(&mut self, counted: &Answer) {
         // Order matters: a DEBUG SLEEP in the transaction blocks the connection anew.
         let Blocked::Multi { answer, splice, muted, .. } =
@@ -250,8 +254,8 @@ impl Session {
         self.deliver_transaction(&splice, answer, Due::Write, local);
     }
 
-    /// `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A client
-    /// that waits for an answer, or for messages, is not idle.
+    /// Returns `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A
+    /// client that is waiting for a reply or for pushed messages is not idle.
     pub(crate) fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let seconds = self.server.shared.idle_seconds_max.get();
         if seconds == 0 {
@@ -264,8 +268,8 @@ impl Session {
         }
         let clock = &self.server.env.clock;
         let until = || self.profile.last_active() + Duration::from_secs(seconds as u64);
-        // A new timer for each turn would cost more. So the old one fires too early, and is then
-        // set again.
+        // Resetting the timer on every poll would be expensive. Instead, the old timer fires early
+        // and is then set again.
         loop {
             let (sleep, _) = match &mut self.idle_alarm {
                 Some(alarm) if alarm.1 == seconds => alarm,
@@ -281,7 +285,7 @@ impl Session {
         }
     }
 
-    /// True while a blocking command has found nothing.
+    /// Returns whether a blocking command, such as BLPOP, is waiting for data.
     pub(crate) fn waits_for_element(&self) -> bool {
         matches!(self.blocked, Blocked::Waiting { .. }) && self.node.is_waiting()
     }
@@ -291,11 +295,11 @@ impl Session {
         matches!(self.blocked, Blocked::Pause(_))
     }
 
-    /// True when a client that has stopped sending is not worth waiting for.
+    /// Returns whether the blocked command should be abandoned once the client closes its socket.
     pub(crate) fn is_blocked_forever(&self) -> bool {
         match self.blocked {
             Blocked::Replicas { forever, .. } => forever,
-            // An element that arrived now would be removed for nobody.
+            // An element that arrived now would be popped and never delivered.
             Blocked::Waiting { .. } => self.node.is_waiting(),
             _ => false,
         }

@@ -23,7 +23,8 @@ enum Pressure {
     None,
     /// A client that reads slowly is paused rather than buffered.
     PoolBusy,
-    /// The pool does not cover all of the connection's memory, or the connection has the overdraft.
+    /// The pool does not cover all of the connection's memory, or the connection holds the
+    /// overdraft (permission to exceed the pool in order to finish one request).
     AboveShare,
 }
 
@@ -33,21 +34,22 @@ pub(crate) struct Buffers {
     unsubmitted: usize,
     /// The total size of `groups`.
     submitted: usize,
-    /// The unanswered commands: the number of the last command of each group, and the group's size.
+    /// Groups of submitted commands that await responses: the sequence number of each group's last
+    /// command, and the group's size in bytes.
     groups: VecDeque<(u64, usize)>,
-    /// The size of the commands since the last group.
+    /// The size of the submitted commands that are not in `groups` yet.
     open_group: usize,
     /// How many copies of a submitted command the node holds.
     copies: usize,
     unsent: usize,
     /// The memory reserved for the replies of a client that reads only after its whole pipeline.
     output_reserved: usize,
-    /// The highest pressure of this turn. It falls only between turns, because nothing would wake a
-    /// connection whose reason to pause disappears unnoticed.
+    /// The highest pressure during this poll of the connection. It is reset only between polls,
+    /// because nothing would wake a paused connection if the pressure dropped unnoticed.
     pressure: Pressure,
-    /// The connection has waited for memory in this turn.
+    /// The connection has requested more memory from the pool during this poll.
     has_waited: bool,
-    /// The connection has been in the queue for memory since a large command was last answered.
+    /// The connection has had to wait for memory since a group of commands last completed.
     was_queued: bool,
 }
 
@@ -78,7 +80,7 @@ impl Buffers {
         self.charge.bytes() > 0 || self.charge.is_waiting()
     }
 
-    /// Returns whether the connection's input may have been unread for a long time.
+    /// Returns whether the connection has waited for memory, which may have left its input unread.
     pub(crate) fn was_queued(&self) -> bool {
         self.was_queued
     }
@@ -125,7 +127,8 @@ impl Buffers {
         }
     }
 
-    /// Records the size of the session's command `number`. A router keeps a second copy.
+    /// Records the size of the submitted command with sequence number `number`. If `is_routed`, the
+    /// size counts twice, because the shard router keeps a copy.
     #[inline]
     pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, is_routed: bool) {
         self.open_group += bytes + COMMAND_OVERHEAD_BYTES;
@@ -137,7 +140,7 @@ impl Buffers {
         }
     }
 
-    /// Releases the commands up to and including the command `number`.
+    /// Releases the memory charged for the commands up to and including sequence number `number`.
     #[inline]
     pub(crate) fn on_answered(&mut self, number: u64) {
         if self.submitted > 0 {
@@ -157,7 +160,7 @@ impl Buffers {
         }
     }
 
-    /// Waits until the commands that are not submitted yet may occupy `bytes`.
+    /// Reserves `bytes` for commands that are not submitted yet, waiting for the pool if necessary.
     #[inline]
     pub(crate) fn poll_reserve(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         if bytes <= UNREAD_BYTES_FREE || bytes <= self.unsubmitted {
@@ -173,7 +176,7 @@ impl Buffers {
         Poll::Ready(())
     }
 
-    /// Waits until the unsent replies may occupy `bytes`.
+    /// Reserves `bytes` for unsent replies, waiting for the pool if necessary.
     pub(crate) fn poll_reserve_output(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
         ready!(self.poll_grow(cx, bytes.saturating_sub(self.output_bytes())));
         self.output_reserved = bytes;

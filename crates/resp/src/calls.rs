@@ -16,20 +16,20 @@ use quorate_env::Mono;
 
 use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
 
-/// A command in the statistics. Subcommands are counted separately, as in Redis.
+/// The index of a command in the statistics. Subcommands are counted separately, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Counted(usize);
 
-/// One above the highest number of a command. The numbers of subcommands begin here.
+/// Returns the highest command ID plus one, which is the index of the first subcommand.
 fn commands() -> usize {
     command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default()
 }
 
 impl Counted {
-    /// For a command that is counted elsewhere.
+    /// Excludes a command from the statistics, because it is counted elsewhere.
     pub(crate) const NONE: Self = Self(usize::MAX);
 
-    /// A command that is not a subcommand.
+    /// Returns the index of a top-level command.
     #[inline]
     pub(crate) fn command(spec: &Spec) -> Self {
         Self(spec.id as usize)
@@ -44,7 +44,7 @@ impl Counted {
         spec.is_some_and(|spec| spec.flags.has(flag))
     }
 
-    /// True when a map in its reply is a list of pairs.
+    /// Returns whether RESP3 sends the command's map reply as an array of pairs.
     pub(crate) fn has_pairs(self) -> bool {
         self.has(Flags::PAIRS)
     }
@@ -59,30 +59,31 @@ impl Counted {
             || self.is(JsonNumpowby)
     }
 
-    /// Converts its reply to the shape of RESP3.
+    /// Converts a reply of this command to its RESP3 form.
     pub(crate) fn resp3(self, reply: Reply) -> Reply {
         let spec = u16::try_from(self.0).ok().and_then(command::by_id);
         if let Some(spec) = spec { spec.resp3(reply) } else { reply }
     }
 
-    /// A subcommand.
+    /// Returns the index of a subcommand.
     pub(crate) fn subcommand(row: &'static Subcommand) -> Self {
         let at = SUBCOMMANDS.iter().position(|other| std::ptr::eq(other, row));
         Self(commands() + at.unwrap_or_default())
     }
 }
 
-/// The figures of one command.
+/// The statistics of one command.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     calls: Cell<u64>,
-    /// Calls that were taken back after a front thread had already reported them.
+    /// Calls still to be subtracted from the total, because a front thread had already reported
+    /// them.
     excess_calls: Cell<u64>,
     rejected: Cell<u64>,
     failed: Cell<u64>,
     time: Cell<Duration>,
     latencies: OnceCell<Histogram>,
-    /// The node's counts of calls by scripts, and of their failures, that are added already.
+    /// The node's counts of calls and failures from scripts, as last added to this tally.
     of_scripts: Cell<(u64, u64)>,
 }
 
@@ -98,7 +99,7 @@ impl Tally {
         [&self.calls, &self.rejected, &self.failed].iter().all(|count| count.get() == 0)
     }
 
-    /// The fields of Redis' `cmdstat`.
+    /// Formats the command's `cmdstat` line of INFO.
     pub(crate) fn stats(&self) -> String {
         let (calls, usec) = (self.calls.get(), self.time.get().as_micros());
         let (rejected, failed) = (self.rejected.get(), self.failed.get());
@@ -110,7 +111,7 @@ impl Tally {
         )
     }
 
-    /// `None` when nothing was measured.
+    /// Returns the latency histogram, or `None` if it is empty.
     pub(crate) fn latencies(&self) -> Option<&Histogram> {
         self.latencies.get().filter(|latencies| !latencies.is_empty())
     }
@@ -126,7 +127,7 @@ impl Tally {
     }
 }
 
-/// The figures of all commands.
+/// The statistics of all commands and subcommands.
 #[derive(Debug)]
 pub(crate) struct Calls(Vec<Tally>);
 
@@ -141,7 +142,7 @@ fn add(counter: &Cell<u64>, count: u64) {
 }
 
 impl Calls {
-    /// Counts a call that is executed, here or by the node.
+    /// Counts a call that the front-end or the node executes.
     #[inline]
     pub(crate) fn begin(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
@@ -149,7 +150,7 @@ impl Calls {
         }
     }
 
-    /// Takes back a call that was not executed after all.
+    /// Subtracts a call that was counted but not executed.
     pub(crate) fn take_back(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
             tally.take_back(1);
@@ -170,7 +171,8 @@ impl Calls {
         }
     }
 
-    /// Adds what scripts have called since the last time. Their time is that of the script.
+    /// Adds the calls that scripts have made since the last update. Their duration is attributed to
+    /// the script.
     pub(crate) fn follow_scripts(&self, all: &[ScriptCalls]) {
         for ScriptCalls { command, calls, failed } in all {
             let Some(tally) = self.0.get(*command as usize) else { continue };
@@ -187,7 +189,7 @@ impl Calls {
         }
     }
 
-    /// The commands that were called, by name.
+    /// Returns the name and statistics of each command that has been called.
     pub(crate) fn all(&self) -> impl Iterator<Item = (String, &Tally)> {
         let rows = |spec: &'static Spec| {
             let own = (spec.name.to_ascii_lowercase(), Counted::command(spec));
@@ -200,7 +202,7 @@ impl Calls {
         tallies.filter(|(_, tally)| !tally.is_zero())
     }
 
-    /// The times of each command that was measured, and of each of its subcommands.
+    /// Returns the non-empty latency histograms. A subcommand is paired with its parent's `Spec`.
     pub(crate) fn latencies(&self) -> impl Iterator<Item = (&'static Spec, &Histogram)> {
         let commands = command::all().map(|spec| (spec, self.0.get(spec.id as usize)));
         let rows = SUBCOMMANDS.iter().zip(self.0.iter().skip(self::commands()));
@@ -208,7 +210,7 @@ impl Calls {
         commands.chain(rows).filter_map(|(spec, tally)| Some((spec, tally?.latencies()?)))
     }
 
-    /// Adds the figures of `other`, and resets `other`.
+    /// Adds the statistics of `other`, and resets `other`.
     pub(crate) fn take_from(&self, other: &Self) {
         for (sum, tally) in self.0.iter().zip(&other.0) {
             add(&sum.calls, tally.calls.take());
@@ -223,7 +225,7 @@ impl Calls {
         }
     }
 
-    /// Starts again from zero.
+    /// Resets all statistics to zero.
     pub(crate) fn reset(&self) {
         for tally in &self.0 {
             for count in [&tally.calls, &tally.excess_calls, &tally.rejected, &tally.failed] {
@@ -237,29 +239,29 @@ impl Calls {
     }
 }
 
-/// The time for commands that were answered together, and the share of one call in it.
+/// The duration of a batch of commands that completed together, and one call's share of it.
 #[derive(Clone, Copy, Debug)]
 struct Took {
     share: Duration,
     whole: Duration,
 }
 
-/// Commands that were answered since the meter was read.
+/// The calls of one command that have completed since the last `Meter::read`.
 #[derive(Debug)]
 struct Answered {
     of: Counted,
     calls: u32,
-    /// Commands in each of them: more than one in a transaction.
+    /// The number of commands per call: the transaction's length for EXEC, and otherwise 1.
     commands: u32,
 }
 
-/// Measures the commands of one connection.
+/// Measures how long the commands of one connection take.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     /// The start of the busy time that is not counted yet.
     since: Option<Mono>,
     answered: Vec<Answered>,
-    /// Commands over which the time is spread.
+    /// The number of commands among which the busy time is divided.
     commands: u32,
 }
 
@@ -270,24 +272,24 @@ impl Meter {
         self.since.is_none()
     }
 
-    /// The connection is busy from `now` on.
+    /// Starts measuring the connection's busy time at `now`.
     pub(crate) fn start(&mut self, now: Mono) {
         self.since = Some(now);
     }
 
-    /// True when answered commands have not been given their time yet.
+    /// Returns whether any completed command has not been assigned a duration yet.
     pub(crate) fn has_any(&self) -> bool {
         !self.answered.is_empty()
     }
 
-    /// A command was answered.
+    /// Records that a command has completed.
     #[inline]
     pub(crate) fn answered(&mut self, of: Counted) {
         self.commands = self.commands.saturating_add(1);
         self.add(of, 1);
     }
 
-    /// An EXEC was answered. Its `commands` are reported separately.
+    /// Records that an EXEC has completed. The caller records its `commands` separately.
     pub(crate) fn answered_transaction(&mut self, of: Counted, commands: u32) {
         if commands == 0 {
             return self.answered(of);
@@ -304,8 +306,8 @@ impl Meter {
         }
     }
 
-    /// Spreads the time up to `now` over the answered commands. The connection stays busy unless
-    /// `is_idle`.
+    /// Divides the busy time up to `now` among the completed commands. The measurement continues
+    /// unless `is_idle`.
     pub(crate) fn read(&mut self, now: Mono, is_idle: bool, calls: &Calls) {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);

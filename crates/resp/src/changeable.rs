@@ -9,14 +9,14 @@ use crate::settings::KEY_EVENTS;
 
 const MAXCLIENTS: &str = "maxclients";
 const TRACKED_KEYS: &str = "tracking-table-max-keys";
-/// More connections than any machine has ports.
+/// The upper bound of `maxclients`, which exceeds the number of ports on any machine.
 const MAXCLIENTS_MAX: usize = 1_000_000;
-/// ACL LOG makes its reply in one turn. The audit log is for longer histories.
+/// ACL LOG builds its reply without yielding, so it must be short. The audit log keeps more.
 const ACL_LOG_ROWS_MAX: usize = 10_000;
-/// As Redis.
+/// The upper bound of the `timeout` setting, as in Redis.
 const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
 
-/// A setting that the front-end itself keeps.
+/// A numeric setting that the front-end stores itself, with its valid range.
 pub(crate) struct Own<'a> {
     pub(crate) name: &'static str,
     pub(crate) value: &'a Atomic<usize>,
@@ -34,7 +34,7 @@ impl Server {
         ]
     }
 
-    /// The names and values of those that hold for this node alone.
+    /// Returns the names and values of the changeable settings that apply only to this node.
     pub fn own_settings(&self) -> BTreeMap<String, String> {
         let settings = self.settings.borrow();
         let told = settings.iter().filter(|setting| setting.change.is_some());
@@ -42,7 +42,7 @@ impl Server {
         told.map(|setting| (setting.name.clone(), setting.value.clone())).chain(own).collect()
     }
 
-    /// The names and values of those that all members share through the log.
+    /// Returns the names and values of the cluster-wide settings, which the Raft log replicates.
     pub fn shared_settings(&self) -> BTreeMap<String, String> {
         let events = (KEY_EVENTS, self.channels().key_events().to_string());
         let all = self.api().status().eviction.pairs().into_iter().chain([events]);
@@ -52,7 +52,7 @@ impl Server {
     /// Changes one setting and returns its old value.
     ///
     /// # Errors
-    /// Why the value is not possible, in the words of Redis.
+    /// Returns Redis' error text if the value is invalid.
     pub fn set(&self, name: &str, value: &str) -> Result<String, String> {
         if let Some(own) = self.own().into_iter().find(|own| own.name == name) {
             let number =
@@ -84,7 +84,8 @@ impl Server {
             let settings = self.settings.borrow();
             settings.iter().find(|setting| setting.name == name).and_then(|it| it.change.clone())
         };
-        // A fixed setting gets here only with its present value, and the log changes a shared one.
+        // There is nothing to do: a fixed setting only gets here with its current value, and a
+        // cluster-wide setting is changed through the Raft log.
         let Some(change) = change else { return Ok(value.to_owned()) };
         let value = change(value)?;
         let mut settings = self.settings.borrow_mut();

@@ -12,16 +12,16 @@ use crate::value::{Decoder, Value, ValueError};
 /// The size of one read.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Why there is no reply.
+/// The reason why the client could not get a reply.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection broke.
     #[error("connection: {0}")]
     Io(#[from] io::Error),
-    /// The server closed the connection. What was sent may have taken effect.
+    /// The server closed the connection. Commands that were already sent may have taken effect.
     #[error("the server closed the connection")]
     Closed,
-    /// The server does not speak the protocol.
+    /// The server sent bytes that are not valid RESP.
     #[error("protocol: {0}")]
     Protocol(#[from] ValueError),
 }
@@ -31,7 +31,7 @@ pub struct Client {
     stream: Box<dyn Stream>,
     output: Vec<u8>,
     input: Vec<u8>,
-    /// Bytes of `input` that are decoded.
+    /// The number of bytes at the start of `input` that have been decoded.
     taken: usize,
     decoder: Decoder,
 }
@@ -43,12 +43,12 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client on an open stream.
+    /// Creates a client on an open stream.
     pub fn new(stream: Box<dyn Stream>) -> Self {
         Self { stream, output: Vec::new(), input: Vec::new(), taken: 0, decoder: Decoder::new() }
     }
 
-    /// Queues a command, the name first; [`Client::flush`] sends it.
+    /// Queues a command, given as its name followed by its arguments. [`Client::flush`] sends it.
     pub fn push<P>(&mut self, parts: P)
     where
         P: IntoIterator<Item: AsRef<[u8]>, IntoIter: ExactSizeIterator>,
@@ -60,10 +60,10 @@ impl Client {
         }
     }
 
-    /// Sends what was queued.
+    /// Sends the queued commands.
     ///
     /// # Errors
-    /// The connection broke; what was queued may have arrived in part.
+    /// The connection broke. The server may have received some of the queued commands.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         self.stream.write_all(&self.output).await?;
         self.output.clear();
@@ -71,10 +71,10 @@ impl Client {
         Ok(())
     }
 
-    /// The next reply. Error replies are values.
+    /// Reads the next reply. An error reply is returned as `Ok(Value::Error(_))`.
     ///
     /// # Errors
-    /// The connection broke, or can't be understood; then it is of no further use.
+    /// The connection broke, or the reply is malformed. The client is unusable afterwards.
     pub async fn receive(&mut self) -> Result<Value, ClientError> {
         loop {
             let unread = self.input.get(self.taken..).unwrap_or_default();

@@ -40,7 +40,7 @@ use crate::session::Session;
 use crate::words::is;
 
 impl Session {
-    /// Answers a command at once, also within EXEC.
+    /// Executes a command in the front-end and returns its reply. EXEC also calls this method.
     pub(crate) fn local(&mut self, spec: &'static Spec, args: Args<'_>) -> Reply {
         match spec.id {
             Id::Ping if self.only_listens() && args.len() <= 2 => {
@@ -82,7 +82,7 @@ impl Session {
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),
             Id::Debug => self.debug_within_transaction(args),
-            // The table sends no other command here.
+            // The command table marks no other command as local.
             _ => Reply::err(format!("'{}' can't be executed here", spec.name)),
         }
     }
@@ -102,17 +102,17 @@ fn ping(args: Args<'_>) -> Reply {
     }
 }
 
-/// A text for humans: INFO, CLIENT LIST.
+/// Builds a verbatim text reply, as INFO and CLIENT LIST return.
 pub(crate) fn text(text: String) -> Reply {
     Reply::Verbatim(*b"txt", Bytes::from(text))
 }
 
-/// A figure as an integer.
+/// Builds an integer reply, using `i64::MAX` if the number does not fit.
 fn number(figure: impl TryInto<i64>) -> Reply {
     Reply::Int(figure.try_into().unwrap_or(i64::MAX))
 }
 
-/// A map with these names.
+/// Builds a map reply from field names and values.
 fn named(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
     Reply::Map(fields.into_iter().map(|(name, value)| (Reply::Bulk(name.into()), value)).collect())
 }

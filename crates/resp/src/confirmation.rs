@@ -24,15 +24,16 @@ use crate::commands::config;
 use crate::session::Session;
 use crate::words::is;
 
-/// The pause after a barrier has failed.
+/// The delay before a failed read barrier is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long the login of a worker with a job waits for an outage to end, and the shortest time
-/// between its barriers.
+/// For a job queue worker that is processing a job: how long its login waits for an outage to end,
+/// and the minimum delay between its read barriers.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(30);
 const WORKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Logs the connection in as `who`, until the node knows whether `proof` is still valid.
+    /// Logs the connection in as `who`. A login that depends on credentials (`proof`) stays
+    /// unconfirmed until the node has rechecked them after a read barrier.
     pub(crate) fn log_in(&mut self, who: Who, proof: Proof) {
         let is_final = match who {
             Who::Stranger | Who::Unlocked => true,
@@ -46,7 +47,8 @@ impl Session {
         self.speak_for(who);
     }
 
-    /// Takes over the login of an HTTP request. The users may have changed since it was checked.
+    /// Logs in as the caller of an HTTP request. The ACL users may have changed since that caller
+    /// was authenticated.
     pub(crate) fn log_in_caller(&mut self, caller: Caller) {
         let users = self.server.users();
         let (who, proof) = match (caller.now(&users), caller) {
@@ -56,12 +58,14 @@ impl Session {
         };
         self.log_in(who, proof);
         if let Some(login) = &mut self.unconfirmed {
-            // The connection ends with its request, so only a command needs the barrier.
+            // The connection lasts for one request, so start the barrier only if a command needs
+            // it.
             login.barrier = Barrier::Idle(Mono(Duration::MAX));
         }
     }
 
-    /// True if `users` show that an unconfirmed login was wrong. That is noted as a failed login.
+    /// Returns whether `users` reject the credentials of an unconfirmed login. If so, records a
+    /// failed login in the audit log.
     pub(crate) fn is_login_revoked(&self, users: &Users) -> bool {
         let Some(login) = &self.unconfirmed else { return false };
         let known = users.get(&self.access.name());
@@ -74,7 +78,8 @@ impl Session {
         is_revoked
     }
 
-    /// Says whether a command may be executed. `Pending` blocks the connection.
+    /// Checks whether a command may run before the login is confirmed. Returns `Pending` and blocks
+    /// the connection if the command must wait, or an error if the read barrier has failed.
     pub(crate) fn await_confirmation(
         &mut self,
         spec: &'static Spec,
@@ -98,8 +103,8 @@ impl Session {
         let reads_alone = matches!(consistency, Consistency::Stale { .. });
         match spec.id {
             Id::Acl => is(args.at(1), "SETUSER") || is(args.at(1), "DELUSER"),
-            // Its password can only be removed by giving it a record, and that makes the cluster
-            // refuse its commands.
+            // The implicit `default` user can only lose its password by getting stored ACL rules,
+            // and the cluster then rejects the commands that were authorized without those rules.
             _ if self.access.is_implied() => false,
             Id::Config => config::sets_shared(args),
             Id::Cluster => self.asks_for_keys(args) && !reads_alone,
@@ -114,7 +119,7 @@ impl Session {
         }
     }
 
-    /// Drives the barrier; true when it has ended.
+    /// Polls the read barrier that confirms the login. Returns true when the barrier has finished.
     pub(crate) fn poll_confirmation(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(login) = &mut self.unconfirmed else { return false };
         let now = self.server.env.clock.now();

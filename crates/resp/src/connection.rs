@@ -34,15 +34,15 @@ use crate::session::{Flow, Session};
 use crate::stats;
 use crate::{audited_writes, error};
 
-/// The most commands in one turn, so that other connections get theirs.
+/// The command limit per turn (one poll of the connection), so that other connections can run.
 const TURN_COMMANDS_MAX: usize = 1024;
-/// Bytes read in one turn, and bytes of replies added to the output in one turn.
+/// The limit per turn on bytes read and, separately, on reply bytes added to the output.
 const TURN_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes of pub/sub messages written in one turn, if the socket accepts them.
+/// The limit per turn on the bytes of pub/sub messages written to the socket.
 const TURN_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes read ahead while no command may be executed, so that a closed connection is noticed.
+/// How much input is read while commands are paused, so that a disconnect is still noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
-/// Spans kept between commands; a command with more arguments gives its memory back.
+/// The maximum capacity of `spans` between commands. A larger allocation is freed.
 const SPANS_KEPT_MAX: usize = 1024;
 /// After a fatal error, the client has this long to stop writing. Closing earlier would reset the
 /// connection, and the client might not get the error.
@@ -60,17 +60,17 @@ pub(crate) struct Connection {
     needed: usize,
     /// The input holds no complete command.
     is_starved: bool,
-    /// The client sends no more.
+    /// The socket has reported the end of the input.
     is_at_end: bool,
     /// The last read from the socket has found no data.
     is_drained: bool,
     read_ahead: ReadAhead,
     departure: Option<Box<Departure>>,
-    /// Fires when it is time to check again whether the client reads.
+    /// Fires when it is time to check again whether the client is reading its replies.
     alarm: Option<Sleep>,
-    /// Our half is closed. This limits the wait for the client's half.
+    /// Set after the write side is shut down. Limits the wait for the client to close its side.
     linger: Option<Sleep>,
-    /// Bytes that came after the end, and were thrown away.
+    /// The number of input bytes that were discarded while the connection was closing.
     thrown_away: usize,
     /// A copy of the waker in the connection's profile, which avoids a lock in each turn.
     waker: Option<Waker>,
@@ -84,7 +84,7 @@ pub(crate) enum End {
     Moving,
 }
 
-/// What is left of a turn.
+/// How many more commands the connection may execute, and bytes it may read, in this turn.
 struct Budget {
     commands: usize,
     bytes: usize,
@@ -195,8 +195,8 @@ impl Connection {
         if sent && self.is_done() {
             ready!(self.poll_reset(cx));
             self.server.follow_controls();
-            // A client that was dismissed may go on writing, too. A shutdown waits only for a
-            // client that is writing already.
+            // A client that the node disconnects may keep writing, so linger as after a fatal
+            // error. During a shutdown, linger only for a client that is already writing.
             self.session.replies.has_last_words |=
                 self.session.profile.is_dismissed() && !self.server.is_draining();
             return self.poll_close(cx, &budget);
@@ -221,7 +221,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Executes commands and collects their answers. Returns what is left of the turn's budget.
+    /// Executes commands and collects the node's responses. Returns the turn's remaining budget.
     #[inline]
     fn exchange(&mut self, cx: &mut Context<'_>) -> io::Result<Budget> {
         let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
@@ -250,8 +250,8 @@ impl Connection {
                     || !self.input.unread().is_empty()))
     }
 
-    /// Moves messages and invalidations to the output. True if there may be more for it once the
-    /// client has read.
+    /// Moves pub/sub messages, MONITOR lines and invalidations to the output. Returns true if more
+    /// data may be ready once the client has read the output.
     #[inline]
     fn add_unasked(&mut self, cx: &Context<'_>) -> bool {
         if self.session.is_sending_file() {
@@ -290,7 +290,8 @@ impl Connection {
         Ok(added)
     }
 
-    /// Executes what has arrived and reads more, until nothing is left to do or the turn is over.
+    /// Alternates between executing buffered commands and reading input, until neither is possible
+    /// or the budget is spent. Returns whether the connection made progress.
     fn work(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<bool> {
         let mut progress = false;
         loop {
@@ -327,7 +328,7 @@ impl Connection {
         }
     }
 
-    /// True when the input holds no command that could be executed first.
+    /// Returns whether the connection should read from its socket now.
     fn wants_to_read(&self) -> bool {
         if self.is_at_end || self.session.ending || self.session.profile.is_dismissed() {
             return false;
@@ -340,7 +341,7 @@ impl Connection {
             || (!replies.is_full() && self.input.unread().len() < READ_AHEAD_BYTES)
     }
 
-    /// Executes complete commands; true when there was one.
+    /// Executes the complete commands in the input buffer. Returns true if there was at least one.
     fn execute(&mut self, budget: &mut Budget) -> bool {
         let before = budget.commands;
         while budget.commands > 0 && self.session.is_ready() {
@@ -373,7 +374,8 @@ impl Connection {
             };
             budget.commands -= 1;
             self.session.profile.input_bytes.set(unread.len());
-            // Invariant: the decoder's spans lie within what it was given.
+            // Invariant: the decoder's spans lie within the decoded buffer, so `args` is never
+            // `None`.
             let Some(args) = args else { break };
             if self.session.replies.output.has_popped() {
                 self.session.finalize_pops_before(args);
@@ -385,7 +387,7 @@ impl Connection {
         before != budget.commands
     }
 
-    /// Remembers since when the client has read none of its replies.
+    /// Records when the client stopped reading its replies, or clears that time if all were `sent`.
     fn note_progress(&mut self, sent: bool, before: usize) {
         let stalled = &self.session.profile.stalled;
         if sent {
@@ -397,15 +399,17 @@ impl Connection {
             return;
         }
         if self.session.replies.must_read_ahead() {
-            // The timer may be far in the future.
+            // The current timer may have the long read-ahead timeout, so let `poll_alarm` set a new
+            // one.
             self.alarm = None;
         }
         self.session.replies.set_deaf(false);
     }
 
-    /// Limits the wait for a client that does not read. If it writes everything before it reads,
-    /// both sides would wait for ever. `Ready` when it does not even read a fatal error, or
-    /// the file for which the node holds a frozen state.
+    /// Limits the wait for a client that does not read its replies. If the client writes a whole
+    /// pipeline before reading, both sides would otherwise wait forever. Returns `Ready`, which
+    /// closes the connection, if the client does not read a fatal error, or the SYNC file for which
+    /// the node is holding a snapshot.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ends = self.session.replies.has_last_words || self.session.is_sending_file();
         let is_reading_ahead = self.session.replies.must_read_ahead();
@@ -425,8 +429,8 @@ impl Connection {
             let alarm = self.alarm.get_or_insert_with(|| clock.sleep_until(until));
             ready!(alarm.as_mut().poll(cx));
         }
-        // The timer may be from before the client last read something. Then the next turn sets a
-        // new one.
+        // The timer may predate the client's last read. In that case, the next turn sets a new
+        // timer.
         self.alarm = None;
         if clock.now() >= until {
             if ends {
@@ -441,7 +445,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Returns buffers, and updates the statistics and what CLIENT LIST shows.
+    /// Releases unused buffers, and updates the statistics and the fields of CLIENT LIST.
     fn finish_turn(&mut self, budget: &Budget) {
         let has_read = budget.bytes < TURN_BYTES_MAX;
         self.session.end_turn(TURN_COMMANDS_MAX - budget.commands, has_read);
@@ -473,8 +477,8 @@ impl Connection {
         no_more && self.session.replies.all_answered()
     }
 
-    /// Closes so that the client gets everything that was sent. Closing with unread bytes resets
-    /// the connection, and the reset may overtake the last reply.
+    /// Closes the connection without losing replies. Closing a socket that has unread input sends a
+    /// TCP reset, which may overtake the last reply.
     fn poll_close(&mut self, cx: &mut Context<'_>, budget: &Budget) -> Poll<io::Result<()>> {
         if self.linger.is_none() {
             ready!(std::pin::Pin::new(&mut self.stream).poll_shutdown(cx))?;
@@ -498,7 +502,7 @@ impl Connection {
         self.linger.get_or_insert_with(|| clock.sleep(LINGER_TIME)).as_mut().poll(cx).map(Ok)
     }
 
-    /// Reads and discards what the client still sends.
+    /// Reads and discards the input that the client sends while the connection is closing.
     fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<()> {
         while !self.is_at_end && budget.bytes > 0 && self.thrown_away < REFUSED_BYTES_MAX {
             self.input.consume(usize::MAX);

@@ -16,19 +16,19 @@ use refused::Refused;
 
 mod refused;
 
-/// The most arguments before AUTH, as in Redis. A stranger must not use much memory.
+/// The argument limit before AUTH, as in Redis. It limits an unauthenticated client's memory.
 const STRANGER_ARGS_MAX: usize = 10;
-/// Bytes of an argument before AUTH (as Redis).
+/// The maximum size of an argument before AUTH, as in Redis.
 const STRANGER_BULK_BYTES_MAX: usize = 16 * 1024;
-/// Digits that surely fit an `i64`.
+/// The number of decimal digits that always fit in an `i64`.
 const DIGITS_MAX: usize = 18;
 
 /// Whether the client has logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// It has, or needs no password.
+    /// The client has logged in, or needs no password.
     Known,
-    /// Not yet: only small commands are accepted.
+    /// The client has not logged in, so only small commands are accepted.
     Stranger,
 }
 
@@ -42,7 +42,7 @@ pub enum ProtocolError {
     /// `$` without a valid length.
     #[error("Protocol error: invalid bulk length")]
     BulkLength,
-    /// Another byte where an argument should begin.
+    /// An argument begins with this byte instead of `$`.
     #[error("Protocol error: expected '$', got '{}'", char::from(*.0))]
     Expected(u8),
     /// An argument is not followed by CR LF.
@@ -54,13 +54,13 @@ pub enum ProtocolError {
     /// Too large an argument before AUTH.
     #[error("Protocol error: unauthenticated bulk length")]
     StrangerBulk,
-    /// A number without an end.
+    /// The count after `*` is not terminated within the size limit.
     #[error("Protocol error: too big mbulk count string")]
     MultibulkDigits,
-    /// A number without an end.
+    /// The length after `$` is not terminated within the size limit.
     #[error("Protocol error: too big bulk count string")]
     BulkDigits,
-    /// An inline command without an end.
+    /// An inline command has no newline within the size limit.
     #[error("Protocol error: too big inline request")]
     Inline,
     /// An inline command with unbalanced quotes.
@@ -71,17 +71,17 @@ pub enum ProtocolError {
     Request,
 }
 
-/// What the next bytes are.
+/// The result of decoding the start of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// The first `length` bytes are a command whose arguments lie in the input.
     Command {
-        /// Bytes of the command.
+        /// The size of the command in bytes.
         length: usize,
     },
     /// The first `length` bytes are an inline command whose arguments lie in [`Decoder::line`].
     Inline {
-        /// Bytes of the command.
+        /// The size of the command in bytes.
         length: usize,
     },
     /// The first `length` bytes are an empty command: an empty line, or `*0`.
@@ -89,21 +89,21 @@ pub enum Decoded {
         /// Bytes to skip.
         length: usize,
     },
-    /// The first `length` bytes belong to a refused command, which has more.
+    /// The first `length` bytes belong to an oversized command, and more of that command follows.
     Refusing {
         /// Bytes to skip.
         length: usize,
     },
-    /// The first `length` bytes are the end of a refused command. The next command can be decoded.
+    /// The first `length` bytes end an oversized command. The next command can be decoded.
     Refused {
         /// Bytes to skip.
         length: usize,
-        /// What is wrong with it.
+        /// The limit that the command exceeds.
         why: Refusal,
     },
-    /// The command goes on; it has at least `needed` bytes in all.
+    /// The command is incomplete, and is at least `needed` bytes long in total.
     Incomplete {
-        /// Bytes of the command, as far as is known.
+        /// A lower bound on the size of the command.
         needed: usize,
     },
 }
@@ -111,19 +111,19 @@ pub enum Decoded {
 /// The state of decoding one connection's bytes.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    /// Missing arguments of the current command; 0 at a command's start.
+    /// How many arguments of the current command remain to be decoded, or 0 between commands.
     missing: usize,
     /// Bytes of the current command that are decoded already.
     at: usize,
     /// The arguments of the last inline command, unquoted.
     line: Vec<u8>,
-    /// The current command is refused.
+    /// Set while the decoder skips the rest of an oversized command.
     refused: Option<Refused>,
 }
 
-/// A header's number.
+/// The result of parsing the number in a `*` or `$` header.
 enum Length {
-    /// The number, and where the next byte is.
+    /// The number, and the offset of the first byte after the header.
     Is(i64, usize),
     /// CR LF has not arrived.
     Missing,
@@ -132,7 +132,7 @@ enum Length {
 }
 
 impl Decoder {
-    /// At a command's start.
+    /// Creates a decoder that expects the start of a command.
     pub fn new() -> Self {
         Self::default()
     }
@@ -187,7 +187,7 @@ impl Decoder {
         self.decode_arguments(input, spans, trust)
     }
 
-    /// The arguments of a multibulk whose count is known.
+    /// Decodes the remaining arguments of a multibulk request whose count has been parsed.
     fn decode_arguments(
         &mut self,
         input: &[u8],
@@ -233,7 +233,7 @@ impl Decoder {
         Ok(Decoded::Command { length })
     }
 
-    /// A line of words, as typed into telnet.
+    /// Decodes an inline command: one line of words, as typed into telnet.
     fn decode_inline(
         &mut self,
         input: &[u8],
@@ -259,7 +259,7 @@ impl Decoder {
     }
 }
 
-/// A header has no end yet: wait, unless it is longer than any header.
+/// Handles an unterminated header: requests more input, or fails if the header is too long.
 fn unfinished(input: &[u8], at: usize, too_long: ProtocolError) -> Result<Decoded, ProtocolError> {
     if input.len() - at.min(input.len()) > INLINE_BYTES_MAX {
         return Err(too_long);
@@ -291,7 +291,7 @@ fn length(input: &[u8], at: usize) -> Length {
     longer_length(digits, at)
 }
 
-/// The number that `digits`, found at `at`, begin with.
+/// Parses a header number of any length. `digits` begins at offset `at` of the input.
 fn longer_length(digits: &[u8], at: usize) -> Length {
     let mut value = 0_i64;
     for (count, &byte) in digits.iter().enumerate().take(DIGITS_MAX) {
@@ -313,7 +313,7 @@ fn longer_length(digits: &[u8], at: usize) -> Length {
     odd_length(digits, at)
 }
 
-/// Negative, unfinished or malformed numbers.
+/// Parses a header number that is negative, very long, incomplete or malformed.
 #[cold]
 fn odd_length(digits: &[u8], at: usize) -> Length {
     let Some(end) = digits.iter().position(|byte| *byte == b'\r') else {
@@ -327,7 +327,7 @@ fn odd_length(digits: &[u8], at: usize) -> Length {
     }
 }
 
-/// An integer as Redis' `string2ll` reads it: no plus, no leading zeros, no spaces.
+/// Parses an integer like Redis' `string2ll`: no plus sign, leading zeros or spaces.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let canonical = match digits {

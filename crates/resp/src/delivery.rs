@@ -28,8 +28,8 @@ use crate::session::Session;
 const HALF_CLOSED_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a connection waits for the reset that a closed socket sends in response to a byte.
 pub(crate) const RESET_TIMEOUT: Duration = Duration::from_millis(75);
-/// The number of single bytes, which is less than the shortest reply. One byte is not enough,
-/// because a proxy passes a reset on only after its own write has failed.
+/// How many reply bytes are sent one at a time to test a half-closed socket. Every reply is longer.
+/// One byte is not enough, because a proxy forwards a reset only after its own write has failed.
 const TEST_BYTES: u8 = 4;
 
 impl Recipient for Profile {
@@ -54,7 +54,7 @@ enum Step {
     CheckSocket { may_be_half_closed: bool },
     /// The client has finished sending, and has accepted this many single bytes.
     SendByte(u8),
-    /// The last of this many single bytes may still provoke a reset.
+    /// This many single bytes have been sent, and the last byte may still provoke a TCP reset.
     AwaitReset(u8, Sleep),
 }
 
@@ -86,7 +86,7 @@ impl Delivery {
 }
 
 impl Session {
-    /// Prepares the delivery for the blocking command that is submitted next.
+    /// Prepares to undo the blocking pop that is submitted next, in case its client disconnects.
     pub(crate) fn begin_delivery(&mut self, spec: &Spec, args: Args<'_>) {
         if !spec.is_write() {
             return;
@@ -202,7 +202,8 @@ impl Session {
 }
 
 impl Server {
-    /// Closes all connections without waiting for their replies, so that unwritten elements return.
+    /// Closes all connections without flushing replies, so undelivered elements return to their
+    /// keys.
     pub fn disconnect_all(&self) {
         self.shared.registry.all().iter().for_each(|profile| profile.kill());
     }

@@ -15,18 +15,18 @@ use crate::diagnostics::REDACTED;
 use crate::diagnostics::sight::{HIDDEN_ADDR, Kind, Sight};
 use crate::server::Server;
 
-/// Rows that are kept by default, as in Redis.
+/// The default number of ACL LOG entries, as in Redis.
 const ROWS_MAX: usize = 128;
 /// A new denial is compared with this many of the latest rows.
 const ROWS_COMPARED: usize = 10;
 /// A denial that repeats within this time is counted in the same row.
 const SAME_TIME: Duration = Duration::from_secs(60);
-/// Bytes of a key, a channel or a name that are kept.
+/// A logged key, channel or user name is truncated to this many bytes.
 const OBJECT_BYTES_MAX: usize = 256;
-/// The same limit for the client's description, which includes a name of its choice.
+/// The client's description is truncated to this size, because the client chooses its own name.
 const CLIENT_BYTES_MAX: usize = 1024;
 
-/// What was denied.
+/// The kind of access that was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     Auth,
@@ -47,7 +47,7 @@ impl Reason {
         }
     }
 
-    /// Its field in INFO.
+    /// Returns the name of the INFO field that counts denials for this reason.
     pub(crate) fn field(self) -> &'static str {
         match self {
             Self::Auth => "acl_access_denied_auth",
@@ -58,7 +58,7 @@ impl Reason {
     }
 }
 
-/// One denial.
+/// One denied command or failed login.
 #[derive(Debug)]
 pub(crate) struct Denial {
     pub(crate) reason: Reason,
@@ -66,10 +66,10 @@ pub(crate) struct Denial {
     pub(crate) context: &'static str,
     /// The command, the key or the channel.
     pub(crate) object: Bytes,
-    /// The key is a versioned one.
+    /// The denied key belongs to the versioned (etcd) keyspace.
     pub(crate) is_versioned: bool,
     pub(crate) user: Bytes,
-    /// The line of CLIENT LIST.
+    /// The client's description, in the format of CLIENT LIST.
     pub(crate) client: String,
     pub(crate) at: Mono,
     pub(crate) wall_ms: u64,
@@ -98,7 +98,7 @@ struct Row {
 pub(crate) struct Denials {
     /// The setting `acllog-max-len`.
     pub(crate) rows_max: Atomic<usize>,
-    /// The latest one first.
+    /// The log entries, newest first.
     rows: Mutex<VecDeque<Row>>,
     next_id: Atomic<i64>,
     counts: [Atomic<u64>; 4],
@@ -116,7 +116,7 @@ fn cut(text: &Bytes) -> Bytes {
     Bytes::copy_from_slice(text.get(..OBJECT_BYTES_MAX).unwrap_or(text))
 }
 
-/// The beginning of a line, without the memory of the rest.
+/// Copies at most `CLIENT_BYTES_MAX` bytes of `line`, so that the original can be freed.
 fn cut_line(line: &str) -> String {
     line.get(..line.floor_char_boundary(CLIENT_BYTES_MAX)).unwrap_or_default().to_owned()
 }
@@ -127,7 +127,7 @@ impl Denials {
         at.and_then(|at| self.counts.get(at))
     }
 
-    /// How often this was denied since the start.
+    /// Returns the number of denials for `reason` since the node started.
     pub(crate) fn count(&self, reason: Reason) -> u64 {
         self.counter(reason).map_or(0, Atomic::get)
     }
@@ -165,7 +165,7 @@ impl Denials {
         self.rows.lock().clear();
     }
 
-    /// The latest `count` rows, without the names that are hidden from `reader`.
+    /// Builds the ACL LOG reply from the newest `count` rows, redacting names hidden from `reader`.
     pub(crate) fn tell(&self, count: usize, now: Mono, reader: &Access) -> Reply {
         let (sight, own) = (Sight::of(reader), reader.name());
         let name = |name: &Bytes, is_shown| Reply::bulk(if is_shown { name } else { REDACTED });

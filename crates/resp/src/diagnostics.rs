@@ -22,7 +22,7 @@ use crate::atomic::Atomic;
 use crate::options::Setting;
 use crate::words::is;
 
-/// What is shown in the place of a secret.
+/// The text that replaces a secret in diagnostic output.
 pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct Diagnostics {
     pub(crate) spikes: Mutex<Spikes>,
     pub(crate) key_samples: Arc<Mutex<Periods>>,
     pub(crate) monitors: Monitors,
-    /// The lower one of the two thresholds, in microseconds.
+    /// The lower of the slow log's and the latency monitor's thresholds, in microseconds.
     threshold_us: Atomic<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Diagnostics {
         self.threshold_us.get() == 0
     }
 
-    /// With the settings that change it.
+    /// Creates the diagnostics, and the CONFIG settings that control them.
     pub(crate) fn new() -> (Arc<Self>, [Setting; 3]) {
         let diagnostics = Arc::new(Self::default());
         let setting = |name, default: i64, least, set: fn(&Self, Option<u64>)| {
@@ -88,14 +88,14 @@ impl Diagnostics {
     }
 }
 
-/// The position from which the arguments of a command may have a password or another secret; beyond
-/// the last if none can.
+/// Returns the index of the first argument that may contain a password or another secret, or
+/// `usize::MAX` if no argument can.
 #[inline]
 pub fn secrets_from(id: CommandId, args: Args<'_>) -> usize {
     let after = |found: Option<usize>| found.map_or(usize::MAX, |at| at + 1);
     match id {
         CommandId::Auth => 1,
-        // The right to read all keys does not include the values of versioned ones.
+        // Permission to read all Redis keys does not cover the values of versioned (etcd) keys.
         CommandId::VkvTxn | CommandId::VkvImport => 1,
         CommandId::VkvPut => 2,
         CommandId::Hello => after(args.iter_from(0).position(|word| is(word, "AUTH"))),

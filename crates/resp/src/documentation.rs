@@ -6,7 +6,7 @@ use quorate_api::command::{self, Family, missing};
 use crate::commands::subcommands;
 use crate::family;
 
-/// How the page begins.
+/// The introduction of the generated page.
 const HEAD: &str = "\
 # Commands
 
@@ -219,7 +219,7 @@ timed out without events.
 
 ";
 
-/// The commands of Redis that are missing, and what their callers are told.
+/// Appends the table of unsupported Redis commands, with the explanation that clients receive.
 fn put_missing(page: &mut String) {
     page.push_str("\n## Missing commands\n\n| Redis command | In Quorate |\n|---|---|\n");
     for (why, names) in missing::MISSING.iter().chain(missing::MISSING_SUBCOMMANDS) {
@@ -260,7 +260,7 @@ fn put_versioned(page: &mut String) {
     }
 }
 
-/// The page, in full.
+/// Returns the complete command reference as Markdown.
 pub fn commands_markdown() -> String {
     let mut page = HEAD.to_owned();
     put_supported(&mut page);

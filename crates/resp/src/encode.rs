@@ -7,15 +7,15 @@ use crate::error;
 /// The version of the protocol that a connection speaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// The one every client knows.
+    /// The default protocol, which every client supports.
     #[default]
     Resp2,
-    /// With maps, sets, doubles and one null; asked for by HELLO 3.
+    /// Adds maps, sets, doubles and a single null type. A client selects it with HELLO 3.
     Resp3,
 }
 
 impl Protocol {
-    /// 2 or 3.
+    /// Returns the protocol version, 2 or 3.
     pub fn number(self) -> i64 {
         match self {
             Self::Resp2 => 2,
@@ -80,7 +80,7 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
     }
 }
 
-/// Appends what precedes the `bytes` of a verbatim string or a big number in RESP3.
+/// Appends the RESP3 header of a big number, or of a verbatim string of length `bytes`.
 pub(crate) fn put_verbatim_start(out: &mut Vec<u8>, format: [u8; 3], bytes: usize) {
     if format == Reply::BIG_NUMBER {
         return out.push(b'(');
@@ -90,7 +90,7 @@ pub(crate) fn put_verbatim_start(out: &mut Vec<u8>, format: [u8; 3], bytes: usiz
     out.push(b':');
 }
 
-/// Appends the header of a list, and nothing for other replies.
+/// Appends the header of an array, set or map. Appends nothing for other replies.
 pub(crate) fn put_start(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
     let resp3 = protocol == Protocol::Resp3;
     match reply {
@@ -126,7 +126,7 @@ pub(crate) fn put_integer(out: &mut Vec<u8>, number: i64) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Decimal digits; the formatting machinery costs several times as much.
+/// Appends `number` in decimal. `std::fmt` would be several times slower.
 #[inline]
 fn put_digits(out: &mut Vec<u8>, number: u64) {
     if let Ok(small @ 0..10) = u8::try_from(number) {
@@ -147,9 +147,9 @@ fn put_digits(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(digits.get(start..).unwrap_or_default());
 }
 
-/// About how many bytes `reply` takes; exact enough to refuse before memory is spent.
+/// Estimates the encoded size of `reply`, so that an oversized reply is rejected before encoding.
 pub(crate) fn bytes(reply: &Reply) -> usize {
-    /// More than any header.
+    /// An upper bound on the size of a RESP header.
     const HEADER_BYTES: usize = 24;
     HEADER_BYTES
         + match reply {

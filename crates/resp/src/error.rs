@@ -11,11 +11,11 @@ use quorate_api::{Error, ErrorCode, Reply, ReplyError};
 
 use crate::decode::{ProtocolError, Refusal};
 
-/// The first word and the text of a failure: `TRYAGAIN` and `CLUSTERDOWN` promise that nothing was
-/// changed, `OVERLOADED` too; `UNKNOWN` promises nothing.
+/// Returns the error code and message for a node failure. `UNKNOWN` means that the command may have
+/// taken effect. The other codes, such as `TRYAGAIN`, guarantee that nothing was changed.
 pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
     match error {
-        // Clients know the word from Redis: they wait, and try again.
+        // Redis clients recognize `LOADING`, and retry after a delay.
         Error::NotApplied { reason, .. } if error.is_loading() => {
             ("LOADING", format!("nothing was changed: {reason}").into())
         }
@@ -50,13 +50,13 @@ pub(crate) fn put(out: &mut Vec<u8>, word: &str, text: impl AsRef<[u8]>) {
     put_line(out, text);
 }
 
-/// Appends `text` and CR LF; line ends within become spaces, as in Redis.
+/// Appends `text` and CR LF. Any CR or LF within `text` becomes a space, as in Redis.
 pub(crate) fn put_line(out: &mut Vec<u8>, text: impl AsRef<[u8]>) {
     put_within_line(out, text.as_ref());
     out.extend_from_slice(b"\r\n");
 }
 
-/// The same without the CR LF.
+/// Appends `text` with each CR and LF replaced by a space, and without a line terminator.
 pub(crate) fn put_within_line(out: &mut Vec<u8>, text: &[u8]) {
     let plain = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
     out.extend(text.iter().map(plain));
@@ -71,7 +71,7 @@ pub(crate) fn put_reply(out: &mut Vec<u8>, error: &ReplyError) {
     put(out, error.code.word(), &*error.message);
 }
 
-/// Appends a failure.
+/// Appends a node failure, such as a missing leader, as an error reply.
 pub(crate) fn put_failure(out: &mut Vec<u8>, error: &Error) {
     let (word, text) = failure(error);
     put(out, word, &*text);
@@ -98,7 +98,7 @@ pub(crate) fn refusal(why: Refusal) -> Reply {
 
 /// The text of the error for an unknown command. It repeats the client's bytes unchanged.
 pub(crate) fn unknown_command(args: quorate_api::Args<'_>) -> Vec<u8> {
-    /// Bytes of the name, and of all arguments, that are repeated.
+    /// How many bytes of the command name, and of all arguments together, the error quotes.
     const SHOWN_BYTES_MAX: usize = 128;
     fn shown(bytes: &[u8], most: usize) -> &[u8] {
         bytes.get(..most).unwrap_or(bytes)
@@ -117,12 +117,12 @@ pub(crate) fn unknown_command(args: quorate_api::Args<'_>) -> Vec<u8> {
     [b"unknown command '", name, b"', with args beginning with: ", &rest].concat()
 }
 
-/// `name` is the full name in lower case, like `client|id`.
+/// The error for a wrong argument count. `name` is the full lowercase name, like `client|id`.
 pub(crate) fn wrong_arity(name: &str) -> Reply {
     Reply::err(format!("wrong number of arguments for '{name}' command"))
 }
 
-/// No subcommand has that name.
+/// The error for an unknown subcommand of the command `container`.
 pub(crate) fn unknown_subcommand(container: &str, name: &[u8]) -> Reply {
     let why = missing::why_not_in(container, name);
     let name = String::from_utf8_lossy(name.get(..128).unwrap_or(name));
@@ -132,28 +132,28 @@ pub(crate) fn unknown_subcommand(container: &str, name: &[u8]) -> Reply {
     })
 }
 
-/// SENTINEL or CLUSTER asks about a leader, and the node has known none yet.
+/// The error for SENTINEL or CLUSTER when the node has never known a leader.
 pub(crate) fn no_topology() -> Reply {
     let text = "CLUSTERDOWN no leader is known to this node yet; try another node";
     Reply::Error(ReplyError::from_spelled(text.to_owned()))
 }
 
-/// A command before AUTH.
+/// The error for a command from an unauthenticated client.
 pub(crate) fn no_auth() -> Reply {
     Reply::error(ErrorCode::NoAuth, "Authentication required.")
 }
 
-/// AUTH failed.
+/// The error for invalid credentials.
 pub(crate) fn wrong_pass() -> Reply {
     Reply::error(ErrorCode::WrongPass, "invalid username-password pair or user is disabled.")
 }
 
-/// EXEC after a command that could not be queued.
+/// The error for EXEC after a command could not be queued.
 pub(crate) fn exec_abort() -> Reply {
     Reply::error(ErrorCode::ExecAbort, "Transaction discarded because of previous errors.")
 }
 
-/// EXEC itself could not be executed.
+/// The error for an EXEC that was itself rejected for `reason`.
 pub(crate) fn exec_abort_because(reason: &str) -> Reply {
     Reply::error(ErrorCode::ExecAbort, format!("Transaction discarded because of: {reason}"))
 }

@@ -28,11 +28,11 @@ const DIRECTIONS: [&str; 9] = [
 ];
 
 impl Server {
-    /// Tells the subscribers of this node what has changed in its group, and lets go of its clients
-    /// if it is cut off. To be called after each change, and repeatedly while the node is cut off.
+    /// Publishes Sentinel events for changes in this node's Raft group, or disconnects clients if
+    /// the node is partitioned. Call this after each change, and repeatedly during a partition.
     pub fn topology_changed(&self) {
         let topology = self.api().topology();
-        // Clients that have nowhere to go are better off with their connections.
+        // If the group has no other node to fail over to, clients keep their connections.
         let has_others = topology.own_group().is_some_and(|group| !group.followers.is_empty());
         self.lets_go.set(topology.is_cut_off && has_others);
         self.publish_controls();
@@ -45,7 +45,7 @@ impl Server {
         let Some(group) = topology.own_group() else { return };
         let Some(before) = self.announced.replace(Some(group.clone())) else { return };
         for (event, text) in events::between(&self.master_name, &before, group) {
-            // In this mode, SENTINEL REPLICAS lists no replicas either.
+            // With `always-primary`, SENTINEL REPLICAS lists no replicas, so omit their events too.
             if text.starts_with("slave ") && self.api().status().is_always_primary {
                 continue;
             }
@@ -53,9 +53,9 @@ impl Server {
         }
     }
 
-    /// A command of this connection has failed, or its message reaches only this node. The
-    /// connection closes after the reply, so a client that has no other address still learns the
-    /// cause.
+    /// If the node is partitioned, closes the connection after its pending replies, so that a
+    /// client with no other address still learns the cause. Called when a command has failed, or
+    /// when a published message reaches only this node.
     pub(crate) fn let_go_if_cut_off(&self, profile: &Profile) {
         if self.lets_go.get() && !has_chosen_stale_reads(profile) {
             profile.dismiss();
@@ -63,13 +63,13 @@ impl Server {
     }
 }
 
-/// Such a client wants what a node can give without a majority.
+/// Returns whether the client accepts stale reads, which a partitioned node can still serve.
 fn has_chosen_stale_reads(profile: &Profile) -> bool {
     matches!(profile.consistency.get(), Some(Consistency::Stale { .. }))
 }
 
-/// Closes a connection that no error would tell that the node is cut off: one that waits, listens
-/// or publishes.
+/// Closes a blocked, subscribed or publishing connection of a partitioned node. Such a client would
+/// never receive an error that reveals the partition.
 fn let_go_if_unaware(profile: &Profile) {
     if has_chosen_stale_reads(profile) {
         return;
@@ -86,9 +86,9 @@ fn let_go_if_unaware(profile: &Profile) {
 }
 
 impl Session {
-    /// True if a SENTINEL or CLUSTER command asks which node to use, and this node can't know. It
-    /// must close without a reply: after an error, several clients give up instead of asking the
-    /// next node.
+    /// Returns whether a SENTINEL or CLUSTER command asks for a topology that this node cannot
+    /// know. The connection must then close without a reply, because several clients give up after
+    /// an error instead of asking the next node.
     pub(crate) fn must_ask_elsewhere(&self, spec: &Spec, args: Args<'_>) -> bool {
         let is_served = spec.id == Id::Sentinel || self.server.is_cluster_mode;
         if !is_served || !DIRECTIONS.iter().any(|name| is(args.at(1), name)) {

@@ -4,7 +4,7 @@
 use quorate_api::command::Family;
 use quorate_api::{CommandId, Spec};
 
-/// `SortedSet` becomes `sorted-set`.
+/// Converts a name to kebab case: `SortedSet` becomes `sorted-set`.
 fn kebab(name: &str) -> String {
     let mut words = String::new();
     for letter in name.chars() {
@@ -16,7 +16,7 @@ fn kebab(name: &str) -> String {
     words
 }
 
-/// The name of a family.
+/// Returns the lowercase name of a command family.
 pub(crate) fn name(family: Family) -> String {
     if family == Family::Transaction {
         return "transactions".to_owned();

@@ -9,20 +9,20 @@ use quorate_api::{CommandId, Figures, Histogram, Spec};
 use crate::server::Server;
 use crate::{family, stats};
 
-/// A command that blocks until its client's timeout would hide the latency of its family.
+/// Returns the `family` label. Blocking commands get their own, as they would skew the latency.
 fn family_of(spec: &Spec) -> String {
     let waits =
         spec.flags.has(Flags::BLOCKING) || matches!(spec.id, CommandId::Wait | CommandId::Waitaof);
     if waits { "blocking".to_owned() } else { family::name(spec.family) }
 }
 
-/// The first word of an error, if scripts can't have made it up.
+/// Returns the `code` label for an error. Codes that scripts invent all become `other`.
 fn code_of(word: &str) -> &str {
     if stats::is_built_in(word) { word } else { "other" }
 }
 
 impl Server {
-    /// Adds its figures.
+    /// Adds the Redis front-end's metrics to `figures`.
     pub fn describe(&self, figures: &mut Figures) {
         let stats = self.stats();
         figures.gauge("redis_connections", "Open Redis client connections.", stats.connections);
@@ -57,7 +57,7 @@ impl Server {
             self.describe_fronts(figures);
         }
 
-        // An increase is seen only in a series that was there before.
+        // Export these codes even at zero, because Prometheus misses the increase in a new series.
         let mut errors =
             BTreeMap::from(["CLUSTERDOWN", "OOM", "OVERLOADED", "UNKNOWN"].map(|it| (it, 0)));
         stats.errors.iter().for_each(|(word, n)| *errors.entry(code_of(word)).or_default() += n);

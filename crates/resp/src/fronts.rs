@@ -47,7 +47,7 @@ type Arrival = (Box<Detached>, oneshot::Sender<Box<Detached>>);
 
 /// The main thread's handle to a front thread.
 pub(crate) struct FrontHandle {
-    /// Holds at most one element for each open connection.
+    /// Sends connections to the thread. The queue holds at most one entry per open connection.
     arrivals: mpsc::UnboundedSender<Arrival>,
     pub(crate) connections: Cell<usize>,
 }
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Front {
 impl Server {
     /// Tells the server that the node has shards and has loaded its data.
     pub fn set_sharded(&self) {
-        // The call also subscribes to the users, which the front threads need.
+        // `is_loading` also subscribes to changes of ACL users, which the front threads need.
         self.is_sharded.set(!self.is_loading());
     }
 
@@ -159,7 +159,7 @@ async fn serve(server: Rc<Server>, (detached, main_thread): Arrival) {
     let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
     let end = poll_fn(|cx| connection.poll(cx)).await;
     server.strangers.leave(connection.session.profile.id);
-    // Order matters: if the client's next command is INFO, the reply must count its commands.
+    // Order matters: if the client's next command is INFO, the reply must include these counters.
     server.report_counters();
     if end == End::Moving {
         // The send fails only if the node has stopped, and then closes the connection.

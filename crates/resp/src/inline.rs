@@ -40,7 +40,7 @@ pub fn words_of(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     )
 }
 
-/// One word; returns what follows it.
+/// Appends the first word of `line` to `words`, and returns the rest of the line.
 fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
     let mut rest = line;
     while let Some((&byte, tail)) = rest.split_first() {
@@ -121,7 +121,7 @@ fn nibble(digit: u8) -> u8 {
     }
 }
 
-/// The line from its first word on. Not `trim_ascii_start`, which knows no vertical tab.
+/// Skips leading whitespace. Unlike `trim_ascii_start`, this also skips vertical tabs.
 fn skip_space(line: &[u8]) -> &[u8] {
     let start = line.iter().position(|byte| !is_space(*byte)).unwrap_or(line.len());
     line.get(start..).unwrap_or_default()

@@ -43,12 +43,12 @@ impl Input {
         Self { server, bytes, start }
     }
 
-    /// What has not been consumed.
+    /// Returns the received bytes that have not been consumed.
     pub(crate) fn unread(&self) -> &[u8] {
         self.bytes.get(self.start..).unwrap_or_default()
     }
 
-    /// Bytes that could be read without growing.
+    /// Returns how many more bytes fit into the buffer without reallocating.
     pub(crate) fn free_bytes(&self) -> usize {
         self.bytes.capacity() - self.bytes.len()
     }
@@ -105,7 +105,7 @@ impl Input {
         }
     }
 
-    /// Reads what the socket has, up to the space there is. `Ready(Ok(0))`: the client has closed.
+    /// Reads from the socket into the buffer's spare capacity. `Ready(Ok(0))` means end of input.
     pub(crate) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -114,7 +114,7 @@ impl Input {
         pin!(stream.read_buf(&mut self.bytes)).poll(cx)
     }
 
-    /// At the end of a turn, returns an empty buffer to the server's pool.
+    /// Returns the buffer to the server's pool if all input is consumed. Called after each poll.
     pub(crate) fn rest(&mut self) {
         if self.start == self.bytes.len() && self.bytes.capacity() > 0 {
             self.start = 0;

@@ -9,25 +9,25 @@ use quorate_api::{ErrorCode, Reply};
 use crate::encode::{self, Protocol};
 use crate::error;
 
-/// Longer strings are split.
+/// Strings longer than this are encoded in several chunks.
 const STRING_BYTES_MAX: usize = 16 * 1024;
 
-/// How a map is sent.
+/// How a map reply is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// The map.
+    /// The reply is encoded unchanged.
     AsItIs,
-    /// A list of lists, each of a name and its value.
+    /// The map is encoded as an array of two-element arrays, each with a key and its value.
     Lists,
 }
 
-/// What is left of a list.
+/// The elements of an array, set or map that have not been encoded yet.
 #[derive(Debug)]
 enum Level {
     Items(IntoIter<Reply>),
-    /// Pairs, and the value of the key that was taken last.
+    /// A map's remaining pairs, and the pending value of the key that was just encoded.
     Pairs(IntoIter<(Reply, Reply)>, Option<Reply>),
-    /// Each pair is a list.
+    /// A map's remaining pairs, each of which is encoded as a two-element array.
     Lists(IntoIter<(Reply, Reply)>),
 }
 
@@ -59,22 +59,22 @@ type Append = fn(&mut Vec<u8>, &[u8]);
 #[derive(Debug)]
 pub(crate) struct LargeReply {
     protocol: Protocol,
-    /// The lists that were begun, each within the one before it.
-    /// Each has the number of items that were taken from it.
+    /// The stack of partly encoded aggregates, outermost first, each with the number of elements
+    /// taken from it.
     levels: Vec<(Level, usize)>,
-    /// The longest list that was sent. Giving its memory back takes milliseconds, so it is freed
-    /// with the whole reply, on another thread.
+    /// The largest fully encoded aggregate. Freeing its allocation takes milliseconds, so it is
+    /// freed with the whole reply, on another thread.
     spent: Option<(Level, usize)>,
-    /// Bytes that are sent first.
+    /// An encoded header that precedes the first element.
     head: Vec<u8>,
-    /// The end of a string that was begun, and how it is appended.
+    /// The remainder of a partly encoded string, and the function that appends its bytes.
     string: Option<(Bytes, Append)>,
-    /// Items of all levels that were taken.
+    /// The number of elements encoded so far, at any depth.
     items: usize,
 }
 
 impl LargeReply {
-    /// All of `reply` is still to come.
+    /// Prepares `reply` for encoding in chunks.
     pub(crate) fn new(protocol: Protocol, reply: Reply, shape: Shape) -> Self {
         let mut head = Vec::new();
         let first = match reply {
@@ -92,7 +92,7 @@ impl LargeReply {
         self.items
     }
 
-    /// Appends the next part, until `out` has about `bytes`; false when nothing is left.
+    /// Encodes until `out` holds about `bytes` bytes. Returns false once the reply is complete.
     pub(crate) fn put_next(&mut self, out: &mut Vec<u8>, bytes: usize) -> bool {
         out.append(&mut self.head);
         while out.len() < bytes {
@@ -117,7 +117,8 @@ impl LargeReply {
                 None => drop(self.levels.pop()),
             }
         }
-        // This must be exact: a popped element returns to its key while its reply counts as unsent.
+        // This must be exact: if a fully sent reply counted as unsent, a disconnect would return
+        // its popped element to the key.
         self.string.is_some() || self.levels.iter().any(|(level, _)| level.has_next())
     }
 

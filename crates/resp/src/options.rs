@@ -12,11 +12,11 @@ use quorate_api::limits::CONNECTIONS_MAX;
 use quorate_api::traffic::Tap;
 use quorate_env::net::Certificate;
 
-/// Applies a new value and returns it as CONFIG GET will show it. An error says what the value must
-/// be (`argument must be a memory value`).
+/// Applies a setting's new value, and returns the value as CONFIG GET will show it. An error
+/// describes the valid values (`argument must be a memory value`).
 pub type Change = Rc<dyn Fn(&str) -> Result<String, String>>;
 
-/// Tries to allow this many connections, and returns how many are possible.
+/// Raises the open file limit for this many connections, and returns how many are possible.
 pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
 
 /// Returns the certificates that the node uses at the moment.
@@ -25,11 +25,11 @@ pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 /// One parameter of CONFIG.
 #[derive(Clone)]
 pub struct Setting {
-    /// Its name, in lower case.
+    /// The setting's name, in lower case.
     pub name: String,
-    /// Its value.
+    /// The setting's current value.
     pub value: String,
-    /// How CONFIG SET changes it; `None`: only a restart does.
+    /// The function that CONFIG SET calls, or `None` if only a restart changes the setting.
     pub change: Option<Change>,
 }
 
@@ -58,35 +58,36 @@ impl fmt::Debug for Setting {
 /// The options of a [`crate::Server`].
 #[derive(Clone)]
 pub struct Options {
-    /// The password of `default`; `None`: it needs none.
+    /// The password of the `default` user, or `None` if that user needs no password.
     pub password: Option<String>,
-    /// With that password `default` has all rights, whatever ACL SETUSER has changed. For operators
-    /// who have locked themselves out.
+    /// Gives `default` all permissions when it logs in with `password`, regardless of ACL SETUSER.
+    /// This lets operators recover after locking themselves out.
     pub is_unlocked: bool,
-    /// Quorate's own version. Clients detect features by the version of Redis, which is shown, too.
+    /// Quorate's version. A Redis version is reported too, because clients use it to detect
+    /// features.
     pub version: String,
     /// The name under which clients of Sentinel ask for the leader.
     pub master_name: String,
-    /// CLUSTER is answered, and the node says that it is one of a Redis Cluster.
+    /// Enables the CLUSTER commands, and makes the node present itself as a Redis Cluster node.
     pub is_cluster_mode: bool,
-    /// Connections at most; CONFIG SET maxclients changes it.
+    /// The initial connection limit. CONFIG SET maxclients changes it.
     pub connections_max: usize,
-    /// Called by CONFIG SET maxclients; `None`: any number is possible.
+    /// Called by CONFIG SET maxclients. If `None`, the open file limit is not checked.
     pub raise_file_limit: Option<RaiseFileLimit>,
-    /// Settings beyond those that the front-end itself knows (`port`, `bind`, `dir`,
-    /// `maxmemory`...). One with the name of a built-in replaces it.
+    /// Additional settings for CONFIG, such as `port`, `bind`, `dir` and `maxmemory`. Each replaces
+    /// any built-in setting of the same name.
     pub settings: Vec<Setting>,
-    /// Further lines of INFO's section Server (`executable`, `config_file`...).
+    /// Additional fields for the Server section of INFO, such as `executable` and `config_file`.
     pub facts: Vec<(String, String)>,
-    /// The consistency that the node gives to reads by default.
+    /// The node's default consistency level for reads.
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
-    /// The node's observers of traffic.
+    /// Passes client requests to the node's traffic observers.
     pub tap: Tap,
-    /// The node's memory for requests and replies.
+    /// The node's memory pool for requests and replies.
     pub buffers: Pool,
-    /// The certificates for INFO.
+    /// Provides the TLS certificates that INFO describes.
     pub certificates: Option<Certificates>,
 }
 
@@ -112,7 +113,7 @@ impl Default for Options {
 }
 
 impl fmt::Debug for Options {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options")
             .field("version", &self.version)

@@ -17,26 +17,27 @@ use tokio::io::AsyncWrite;
 use crate::large::LargeReply;
 use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 
-/// A piece of this size is full. One growing buffer would need up to twice the memory, and keep all
-/// of it until the last byte is sent.
+/// A buffer of this size is queued, and a new buffer is started. A single growing buffer would need
+/// up to twice the memory, and keep all of it until the last byte is sent.
 pub(crate) const PIECE_BYTES: usize = 256 * 1024;
 /// This much of a large reply is encoded at once. It fits into a buffer of the pool.
 const ENCODED_BYTES: usize = BUFFER_KEPT_BYTES_MAX / 2;
-/// This much is encoded in one turn, so that other connections don't wait long.
+/// The limit on bytes encoded per poll, so that other connections do not wait long.
 const TURN_BYTES_MAX: usize = 4 * ENCODED_BYTES;
-/// Encoding and freeing an item counts as so many bytes besides. Another client's write takes
-/// several turns of the loop, and waits in each.
+/// The extra cost of encoding and freeing one element, counted against `TURN_BYTES_MAX`. Another
+/// client's write takes several event loop iterations, and is delayed in each of them.
 const ITEM_BYTES: usize = 128;
 
-/// Shared bytes of this size get a piece of their own. Shorter ones are cheaper to copy.
+/// A shared message of at least this size is queued by reference. Shorter ones are cheaper to copy.
 const SHARED_BYTES_MIN: usize = BUFFER_BYTES;
 
-/// A finished part of the output.
+/// A chunk of queued output, to which nothing more is appended.
 enum Piece {
     Own(Vec<u8>),
     /// A message that all subscribers share. The node counts its memory.
     Shared(Bytes),
-    /// A reply that is encoded when its turn comes, and about how many bytes of it are left.
+    /// A reply that is encoded when it reaches the front of the queue, and its estimated remaining
+    /// size.
     Large(Box<LargeReply>, usize),
     /// Marks the end of the reply that contains these elements. While the marker is queued, the
     /// client cannot have received the whole reply.
@@ -44,7 +45,7 @@ enum Piece {
 }
 
 impl Piece {
-    /// What can be sent.
+    /// Returns the piece's encoded bytes, which are empty for `Large` and `Popped`.
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Own(bytes) => bytes,
@@ -74,14 +75,14 @@ impl Drop for Output {
     }
 }
 
-/// Bytes for one client, in order.
+/// The unsent output of one connection, in order.
 pub(crate) struct Output {
     server: Rc<Server>,
-    /// The finished pieces.
+    /// The queued pieces, which are sent before `last`.
     full: VecDeque<Piece>,
-    /// Bytes in them.
+    /// The total length of the pieces in `full`.
     full_bytes: usize,
-    /// Their capacity in bytes.
+    /// The total capacity of the pieces in `full`, in bytes.
     full_capacity: usize,
     /// The buffer for the next replies.
     last: Vec<u8>,
@@ -130,13 +131,13 @@ impl Output {
         self.full_bytes + self.last.len() - self.sent
     }
 
-    /// Bytes of memory that are held.
+    /// Returns the memory that the output occupies, in bytes.
     #[inline]
     pub(crate) fn capacity(&self) -> usize {
         self.full_capacity + self.last.capacity()
     }
 
-    /// Where the next reply is appended.
+    /// Returns the buffer to which the next reply is appended.
     #[inline]
     pub(crate) fn end(&mut self) -> &mut Vec<u8> {
         if self.last.len() >= PIECE_BYTES {
@@ -219,8 +220,8 @@ impl Output {
         unsent
     }
 
-    /// Encodes the next part of a large reply; returns what that counts in a turn, or 0 if the
-    /// first piece is something else.
+    /// Encodes the next chunk of a large reply. Returns the cost to count against `TURN_BYTES_MAX`,
+    /// or 0 if the first piece is not a large reply.
     fn encode_next(&mut self) -> usize {
         let Some(Piece::Large(reply, left)) = self.full.front_mut() else { return 0 };
         let (mut piece, items) = (self.server.take_buffer(), reply.items());
@@ -248,7 +249,7 @@ impl Output {
         self.end().reserve_exact(bytes);
     }
 
-    /// Sends everything; `Ready` when that is done.
+    /// Writes the output to `stream`. Returns `Ready` when all of it is written.
     pub(crate) fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -278,7 +279,8 @@ impl Output {
         let mut encoded = 0;
         let mut has_written = false;
         loop {
-            // What is encoded is sent in the same turn.
+            // Yield only before encoding a chunk, so that an encoded chunk is written in the same
+            // poll.
             if encoded >= TURN_BYTES_MAX && matches!(self.full.front(), Some(Piece::Large(..))) {
                 self.server.env.tasks.wake_later(cx.waker());
                 return Poll::Pending;
@@ -305,7 +307,7 @@ impl Output {
         Pin::new(&mut *stream).poll_flush(cx)
     }
 
-    /// Frees the first piece after it was sent; true when others follow.
+    /// Frees the first piece after it was sent. Returns false if no more output can follow.
     fn give_first_back(&mut self) -> bool {
         self.sent = 0;
         let Some(piece) = self.full.pop_front() else {
@@ -327,15 +329,15 @@ impl Output {
     /// Frees the part of a large piece that a slow client has read.
     fn forget_sent(&mut self) {
         let piece = match self.full.front_mut() {
-            // Other subscribers may still need it.
+            // Other subscribers may still need the message.
             Some(Piece::Shared(_)) => return,
-            // Nothing of it is encoded.
+            // These pieces contain no encoded bytes.
             Some(Piece::Large(..) | Piece::Popped(_)) => return,
             Some(Piece::Own(piece)) => piece,
             None => &mut self.last,
         };
         let unsent = piece.len() - self.sent;
-        // So little does not count against the limit, so it must not keep a large buffer.
+        // A remainder this small is not charged to the pool, so it must not keep a large buffer.
         let is_little = unsent <= UNREAD_BYTES_FREE && piece.capacity() > UNREAD_BYTES_FREE;
         if !is_little && (self.sent <= BUFFER_KEPT_BYTES_MAX || self.sent < unsent) {
             return;

@@ -18,13 +18,13 @@ use crate::atomic::{Atomic, AtomicTime};
 use crate::encode::Protocol;
 use crate::tracking::{Mode, Options};
 
-/// The reply to a command whose wait is ended, by CLIENT UNBLOCK or by the node.
+/// How a blocked command responds when CLIENT UNBLOCK or the node ends its wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unblocked {
-    /// The same as after its timeout.
+    /// The command replies as if it had timed out.
     Timeout,
     Error,
-    /// None: the connection is closed, so that its client finds another node.
+    /// The connection closes without a reply, so that the client fails over to another node.
     Close,
 }
 
@@ -38,19 +38,19 @@ pub(crate) struct Profile {
     /// The node's address.
     pub(crate) laddr: String,
     pub(crate) opened: Mono,
-    /// When it last sent a command.
+    /// When the client last sent a command or received a reply.
     pub(crate) active: AtomicTime,
     pub(crate) name: RwLock<String>,
-    /// The name of its user.
+    /// The name of the connection's ACL user.
     pub(crate) user: RwLock<Bytes>,
     pub(crate) library: RwLock<String>,
     pub(crate) library_version: RwLock<String>,
     pub(crate) db: Atomic<u8>,
-    /// What it has chosen for its reads; `None`: the node's default.
+    /// The read consistency that the client has chosen, or `None` for the node's default.
     pub(crate) consistency: Atomic<Option<Consistency>>,
-    /// It has sent READONLY as a client of Cluster, which adds up what PUBSUB says on all nodes.
+    /// The client sent READONLY in cluster mode. Such clients sum the PUBSUB counts of all nodes.
     pub(crate) adds_up: Atomic<bool>,
-    /// Commands queued in MULTI; `None` outside of it.
+    /// The number of commands queued since MULTI, or `None` outside a transaction.
     pub(crate) queued: Atomic<Option<usize>>,
     pub(crate) watched: Atomic<usize>,
     pub(crate) protocol: Atomic<Protocol>,
@@ -63,15 +63,15 @@ pub(crate) struct Profile {
     pub(crate) no_evict: Atomic<bool>,
     pub(crate) no_touch: Atomic<bool>,
     pub(crate) is_monitor: Atomic<bool>,
-    /// It runs the commands of one HTTP request.
+    /// The connection is internal, and executes the commands of one HTTP request.
     pub(crate) is_http: Atomic<bool>,
-    /// It is blocked in a command.
+    /// The connection is blocked in a command.
     pub(crate) blocked: Atomic<bool>,
-    /// CLIENT UNBLOCK can end that command.
+    /// The connection is blocked in a command that CLIENT UNBLOCK can end.
     pub(crate) in_wait: Atomic<bool>,
     /// The sequence number of a blocking command that has neither returned nor blocked yet, or 0.
     pub(crate) first_attempt: Atomic<u64>,
-    /// How another connection has ended it.
+    /// Set by CLIENT UNBLOCK or by the node to end the blocked command.
     pub(crate) unblocked: Atomic<Option<Unblocked>>,
     pub(crate) input_bytes: Atomic<usize>,
     pub(crate) input_free_bytes: Atomic<usize>,
@@ -80,7 +80,7 @@ pub(crate) struct Profile {
     pub(crate) transaction_bytes: Atomic<usize>,
     /// The size of the pub/sub messages that wait for space in the output.
     pub(crate) message_bytes: Atomic<usize>,
-    /// Since when its client has read none of its replies.
+    /// When the client stopped reading its replies, or `None` if all output has been sent.
     pub(crate) stalled: AtomicTime,
     /// Reveals a disconnection to other threads. Set by the client's first blocking pop.
     pub(crate) socket: OnceLock<PeerWatch>,
@@ -95,18 +95,18 @@ impl Profile {
         self.active.get().unwrap_or(self.opened)
     }
 
-    /// Closes the connection at its next turn, which comes at once.
+    /// Wakes the connection and makes it close immediately.
     pub(crate) fn kill(&self) {
         self.killed.set(true);
         self.wake();
     }
 
-    /// True when it must be closed.
+    /// Returns whether the connection has been killed and must close.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.get()
     }
 
-    /// Lets the connection answer what it has read, and then close.
+    /// Makes the connection reply to the commands that it has already read, and then close.
     pub(crate) fn dismiss(&self) {
         self.dismissed.set(true);
         self.wake();
@@ -117,7 +117,7 @@ impl Profile {
         self.dismissed.get()
     }
 
-    /// Gives the connection a turn.
+    /// Wakes the task that serves the connection.
     pub(crate) fn wake(&self) {
         if let Some(waker) = &*self.waker.lock() {
             waker.wake_by_ref();
@@ -129,18 +129,19 @@ impl Profile {
         *self.waker.lock() = Some(waker.clone());
     }
 
-    /// The connection that gets its invalidations; 0 for itself, -1 while it does not track.
+    /// Returns the client ID for CLIENT GETREDIR: 0 without a redirection, or -1 if tracking is
+    /// off.
     pub(crate) fn redirection(&self) -> i64 {
         self.tracking.get().map_or(-1, |options| options.redirect.unwrap_or(0).cast_signed())
     }
 
-    /// The client, for the audit log.
+    /// Returns the client's identity for the audit log.
     pub(crate) fn actor(&self) -> Actor {
         let protocol = if self.is_http.get() { "http" } else { "resp" };
         Actor { protocol, addr: self.addr.clone(), user: Some(self.user.read().clone()) }
     }
 
-    /// Its line of CLIENT LIST.
+    /// Formats the connection's line of CLIENT LIST.
     pub(crate) fn line(&self, now: Mono) -> String {
         let mut flags = String::new();
         let (subscriptions, tracking) = (self.subscriptions.get(), self.tracking.get());
@@ -202,9 +203,9 @@ impl Profile {
     }
 }
 
-/// The numbers of a process begin at a random place in this range, so that a number which a client
-/// takes to another node, or keeps over a restart, names nobody there. They stay below 2^53, which
-/// clients in JavaScript and Lua hold exactly.
+/// A process starts its client IDs at a random value in this range, so that an ID from another node
+/// or from before a restart matches no connection. IDs stay below 2^53, so JavaScript and Lua
+/// clients can represent them exactly.
 const FIRST_IDS: Range<u64> = 1 << 40..1 << 52;
 
 /// All connections, in the order in which they were opened.
@@ -217,20 +218,20 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// An empty one, whose numbers begin at a place that `random` chooses.
+    /// Creates an empty registry, whose first client ID is derived from `random`.
     pub(crate) fn new(random: u64) -> Self {
         let registry = Self::default();
         registry.number_after(FIRST_IDS.start + random % (FIRST_IDS.end - FIRST_IDS.start));
         registry
     }
 
-    /// The next connection gets the number after `id`.
+    /// Makes `id + 1` the next client ID.
     pub(crate) fn number_after(&self, id: u64) {
         self.ids_after.set(id);
         self.last_id.set(id);
     }
 
-    /// Refuses a number that another process has given. "No such client" would not be true.
+    /// Rejects a client ID that another process assigned, for which "No such client" would mislead.
     pub(crate) fn check_id(&self, id: i64) -> Result<(), Reply> {
         let id = u64::try_from(id).unwrap_or_default();
         let is_own = id > self.ids_after.get() && id <= self.last_id.get();
@@ -257,18 +258,18 @@ impl Registry {
         profile
     }
 
-    /// The connection with this number, while it is open.
+    /// Returns the open connection with this client ID.
     pub(crate) fn get(&self, id: u64) -> Option<Arc<Profile>> {
         self.profiles.lock().get(&id).cloned()
     }
 
-    /// Forgets a connection.
+    /// Unregisters a connection that has closed.
     pub(crate) fn leave(&self, id: u64) {
         drop(self.profiles.lock().remove(&id));
         self.departures.send_replace(());
     }
 
-    /// Resolves when the connections that are killed by now have closed.
+    /// Waits until all connections that were killed before this call have closed.
     pub(crate) async fn killed_have_left(&self) {
         let mut departures = self.departures.subscribe();
         let killed: Vec<u64> =

@@ -28,63 +28,64 @@ use crate::subscriptions::Subscriptions;
 use crate::transaction::Splice;
 use crate::translated::Finish;
 
-/// The most answers with lists that a connection may wait for.
+/// The maximum number of outstanding reads per connection that may return many elements.
 const LISTS_AWAITED_MAX: usize = 128;
 
-/// The kind of command that an awaited answer belongs to.
+/// The kind of command whose response is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// A read. Refusing it changes nothing.
+    /// A read, whose reply can safely be replaced with an error.
     Read,
     /// A read that may return many elements.
     List,
-    /// A write. It has taken effect, so its answer must be sent.
+    /// A write. Its reply must be sent, because the write has taken effect by then.
     Write,
 }
 
 impl Due {
-    /// Its weight in the limit on awaited answers. Lists weigh more, so that fewer wait for a slow
-    /// client.
+    /// Returns the command's weight against `PIPELINE_COMMANDS_MAX`. `List` reads weigh more, so
+    /// that fewer large replies pile up for a slow client.
     fn count(self) -> usize {
         if self == Self::List { PIPELINE_COMMANDS_MAX / LISTS_AWAITED_MAX } else { 1 }
     }
 }
 
-/// What becomes of an awaited answer.
+/// How the connection handles a pending response from the node.
 #[derive(Debug)]
 pub(crate) enum Awaited {
-    /// It is sent.
+    /// The response is sent to the client.
     Sent(Counted, Due),
-    /// It is dropped (CLIENT REPLY).
+    /// The response is discarded because of CLIENT REPLY.
     Dropped(Counted),
-    /// It holds the revisions of these keys, then that of the state read; OK is sent.
+    /// The response to WATCH: the revision of each key, then of the state read. The client gets OK.
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
-    /// It answers the transaction around this FLUSHDB, FLUSHALL or SWAPDB.
+    /// The response to a FLUSHDB, FLUSHALL or SWAPDB that was wrapped in a transaction for WATCH.
     Flush { of: Counted, call: OwnedCall, muted: bool },
-    /// It answers a blocking command.
+    /// The response to a blocking command.
     Waiting { of: Counted, due: Due, muted: bool },
-    /// It answers the translation of a command.
+    /// The response to a translated command, which `finish` converts into the client's reply.
     Translated { of: Counted, finish: Finish, due: Due, muted: bool },
-    /// It answers one attempt of an ACL SETUSER.
+    /// The response to one attempt of an ACL SETUSER.
     User { of: Counted, request: Box<SetUser>, muted: bool },
-    /// It answers ACL DELUSER, or a CONFIG SET for all nodes.
+    /// The response to ACL DELUSER or a cluster-wide CONFIG SET, which completes the audit
+    /// `record`.
     Change { of: Counted, record: OpenRecord, muted: bool },
     /// The response to a check of some watched keys of the next [`Awaited::Multi`].
     WatchCheck,
-    /// It is a transaction's answer, into which local replies are spliced.
+    /// The response to a transaction, into which the replies of local commands are merged.
     Multi { splice: Splice, due: Due, muted: bool },
 }
 
-/// A command that publishes, its message, and whether its reply is muted.
+/// A deferred PUBLISH or SPUBLISH: the command, its message, and whether its reply is muted.
 type HeldMessage = (Counted, Message, bool);
 
-/// An answer that the channels owe, its command, and whether its reply is muted.
+/// A future reply (to PUBLISH or CLIENT KILL, for example), its command, and whether it is muted.
 type Owed = (Telling, Counted, bool);
 
 enum Slot {
-    /// A run of the node's answers that are sent unchanged, and its length.
+    /// Consecutive pending responses to one kind of command that are simply sent, and their count.
     Sent(Counted, Due, usize),
-    /// An answer of the node that needs further work.
+    /// A pending response from the node that needs further processing.
     Other(Awaited),
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
@@ -92,42 +93,43 @@ enum Slot {
     Large(Box<LargeReply>, usize),
     /// A message that is published when all earlier commands are answered.
     Message(Box<HeldMessage>),
-    /// An answer of the channels.
+    /// A reply that a future produces, outside the connection's session with the node.
     Told(Owed),
-    /// The reply before it is that of a tracked read.
+    /// Follows the reply to a tracked read, and releases the invalidations held back for that read.
     ReadEnd(Rc<Invalidations>),
-    /// An invalidation that must follow the reply before it.
+    /// An invalidation that must not be sent before the preceding reply.
     Invalidation(Rc<Invalidations>, Invalidation),
 }
 
-/// What comes next.
+/// The kind of entry at the front of the reply queue.
 pub(crate) enum Next {
-    /// Nothing is awaited.
+    /// The queue is empty.
     Nothing,
-    /// An answer of the node.
+    /// A pending response from the node.
     Answer,
     /// A message to be published.
     Message,
-    /// An answer of the channels.
+    /// A reply that a future produces, such as the reply to PUBLISH.
     Told,
 }
 
-/// Replies on their way out, in the order of their commands.
+/// A connection's pending and unsent replies, in command order.
 pub(crate) struct Replies {
     server: Rc<Server>,
     pub(crate) protocol: Protocol,
     slots: VecDeque<Slot>,
-    /// The sum of the [weights](Due::count) of the awaited answers.
+    /// The sum of the [weights](Due::count) of the pending responses.
     awaited: usize,
-    /// How many answers the node was asked for, and how many it has given.
+    /// The number of requests submitted to the node (`asked`), and of responses received (`taken`).
     pub(crate) asked: u64,
     pub(crate) taken: u64,
-    /// Bytes in slots.
+    /// The size of the replies and messages that `slots` holds.
     slot_bytes: usize,
     pub(crate) output: Output,
-    /// The client reads nothing while it writes.
+    /// The client appears to write its whole pipeline before it reads any reply.
     is_deaf: bool,
-    /// An error ends the connection: the client does not know, and may go on writing.
+    /// The client does not expect the connection to close (after a fatal error, for example), and
+    /// may keep writing.
     pub(crate) has_last_words: bool,
     pub(crate) buffers: Buffers,
 }
@@ -162,7 +164,7 @@ impl Replies {
         self.weigh();
     }
 
-    /// True when no answer is awaited.
+    /// Returns whether the replies to all commands have been moved to the output.
     pub(crate) fn all_answered(&self) -> bool {
         self.slots.is_empty()
     }
@@ -172,7 +174,7 @@ impl Replies {
         self.output.unsent_bytes()
     }
 
-    /// True while the client must read before more is answered.
+    /// Returns whether the client must read some output before more replies are added.
     pub(crate) fn is_output_full(&self) -> bool {
         self.buffers.is_too_much_unsent(self.unsent_bytes())
     }
@@ -184,8 +186,8 @@ impl Replies {
             || self.buffers.is_too_much_unsent(self.unsent_bytes() + self.slot_bytes)
     }
 
-    /// Remembers whether the client reads nothing while it writes. Waiting for such a client would
-    /// never end.
+    /// Records whether the client writes its whole pipeline before reading. Pausing the input of
+    /// such a client would deadlock.
     pub(crate) fn set_deaf(&mut self, is_deaf: bool) {
         self.is_deaf = is_deaf;
         if !is_deaf {
@@ -209,24 +211,24 @@ impl Replies {
         self.buffers.account().check_reply(bytes)
     }
 
-    /// True if the next answer is that of a read which may take long.
+    /// Returns whether the next pending response is for a read that may return many elements.
     pub(crate) fn awaits_long_read(&self) -> bool {
         matches!(self.slots.front(), Some(Slot::Sent(_, Due::List, _)))
     }
 
-    /// The node owes one more answer, to be sent as it comes.
+    /// Queues a slot for a response from the node that is sent to the client when it arrives.
     #[inline]
     pub(crate) fn await_answer(&mut self, of: Counted, due: Due) {
         self.asked += 1;
         self.awaited += due.count();
         match self.slots.back_mut() {
-            // A command may be a read or a write, as its arguments say.
+            // Compare `due` too, because the arguments can make the same command a read or a write.
             Some(Slot::Sent(last, same, count)) if *last == of && *same == due => *count += 1,
             _ => self.slots.push_back(Slot::Sent(of, due, 1)),
         }
     }
 
-    /// The node owes one more answer.
+    /// Queues a slot for a response from the node that is handled as `awaited` specifies.
     pub(crate) fn await_other(&mut self, awaited: Awaited) {
         self.asked += 1;
         self.awaited += 1;
@@ -238,7 +240,7 @@ impl Replies {
         self.push_with(|out, protocol| encode::put_answer(out, protocol, answer));
     }
 
-    /// The same for a reply of `bytes` at most, to be encoded as the client reads it.
+    /// Queues a large front-end reply of at most `bytes`, to be encoded as the client reads it.
     pub(crate) fn push_large(&mut self, reply: Reply, bytes: usize) {
         if self.slots.is_empty() {
             return self.put_large(reply, Shape::AsItIs, bytes);
@@ -255,7 +257,7 @@ impl Replies {
         self.has_last_words = true;
     }
 
-    /// Queues what `write` appends, which must be one reply.
+    /// Queues the bytes that `write` appends, which must form one reply.
     pub(crate) fn push_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
         let protocol = self.protocol;
         if self.slots.is_empty() {
@@ -273,7 +275,8 @@ impl Replies {
         }
     }
 
-    /// Moves local replies that are first in the queue to the output, and says what is next.
+    /// Moves ready replies from the front of the queue to the output. Returns the next entry's
+    /// kind.
     #[inline]
     pub(crate) fn next(&mut self) -> Next {
         loop {
@@ -310,12 +313,12 @@ impl Replies {
         }
     }
 
-    /// Tells `queue` when the reply that was awaited last is in the output.
+    /// Ends the tracked read in `queue` once the last queued reply has reached the output.
     pub(crate) fn await_read_end(&mut self, queue: Rc<Invalidations>) {
         self.slots.push_back(Slot::ReadEnd(queue));
     }
 
-    /// Adds `invalidation` to `queue` when the reply that was awaited last is in the output.
+    /// Adds `invalidation` to `queue` once the last queued reply has reached the output.
     pub(crate) fn await_invalidation(
         &mut self,
         queue: Rc<Invalidations>,
@@ -330,15 +333,15 @@ impl Replies {
         self.weigh();
     }
 
-    /// What becomes of the next answer, unless it is simply sent.
+    /// Returns how the next response must be handled, or `None` if it needs no special handling.
     pub(crate) fn next_other(&mut self) -> Option<&mut Awaited> {
         if let Some(Slot::Other(awaited)) = self.slots.front_mut() { Some(awaited) } else { None }
     }
 
-    /// Says what to do with the answer that has just come from the node.
+    /// Dequeues the slot for the response that has just arrived, and returns how to handle it.
     ///
     /// # Panics
-    /// When nobody awaits one: see [`Replies::next`].
+    /// Panics if the first slot is not waiting for the node: see [`Replies::next`].
     #[inline]
     pub(crate) fn take_awaited(&mut self) -> Awaited {
         self.taken += 1;
@@ -370,7 +373,8 @@ impl Replies {
         self.weigh();
     }
 
-    /// The message whose turn has come.
+    /// Dequeues the deferred message at the front of the queue, if any, so that it can be
+    /// published.
     pub(crate) fn take_message(&mut self) -> Option<HeldMessage> {
         let is_message = |slot: &mut Slot| matches!(slot, Slot::Message(_));
         let Slot::Message(held) = self.slots.pop_front_if(is_message)? else { return None };
@@ -379,17 +383,18 @@ impl Replies {
         Some(*held)
     }
 
-    /// The channels owe the answer to the latest command.
+    /// Queues a future that produces the reply to the latest command.
     pub(crate) fn await_told(&mut self, owed: Owed) {
         self.slots.push_back(Slot::Told(owed));
     }
 
-    /// The channels owe the answer that is next.
+    /// Puts a future at the front of the queue, so that its reply is sent next.
     pub(crate) fn await_told_first(&mut self, owed: Owed) {
         self.slots.push_front(Slot::Told(owed));
     }
 
-    /// The answer of the channels, if that is next.
+    /// Polls the future at the front of the queue. Returns `Pending` if the first slot has no
+    /// future.
     pub(crate) fn poll_told(&mut self, cx: &mut Context<'_>) -> Poll<(Answer, Counted, bool)> {
         let Some(Slot::Told((telling, of, muted))) = self.slots.front_mut() else {
             return Poll::Pending;
@@ -405,7 +410,7 @@ impl Replies {
         self.weigh();
     }
 
-    /// Appends an answer of the node to the output.
+    /// Appends a response from the node to the output.
     #[inline]
     pub(crate) fn put(&mut self, answer: &Answer) {
         let protocol = self.protocol;
@@ -429,7 +434,7 @@ impl Replies {
     /// Charges the unsent replies to the node's pool.
     #[inline]
     fn weigh(&mut self) {
-        // A connection that counts must be one that is paused, and closed when it stalls.
+        // Charge only a connection with enough unsent bytes to be paused, and closed if it stalls.
         let bytes = self.output.capacity() + self.slot_bytes;
         let counts =
             bytes > UNREAD_BYTES_FREE && self.unsent_bytes() + self.slot_bytes > UNREAD_BYTES_FREE;

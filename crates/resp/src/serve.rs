@@ -58,9 +58,8 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     connection.session.close();
 }
 
-/// Serves the connection inside of the process over which an HTTP request runs its commands. It
-/// speaks RESP3, and is logged in as `caller`. The limit on connections has counted its HTTP
-/// client.
+/// Serves the in-process connection that executes an HTTP request's commands. The connection uses
+/// RESP3 and is logged in as `caller`. The connection limit has already counted the HTTP client.
 pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: Caller) {
     let (mut connection, _registration) = open(&server, stream);
     let session = &mut connection.session;
@@ -78,7 +77,7 @@ pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
     say_goodbye(&server, stream, &refusal).await;
 }
 
-/// Sends `answer` once, and closes.
+/// Sends `answer` to a refused client, and closes the connection.
 async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answer) {
     let mut late = server.env.clock.sleep(GOODBYE_TIME);
     let mut leaving = pin!(async {

@@ -33,9 +33,9 @@ use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
 use crate::worker::Worker;
 
-/// Buffers kept for the next connection that has something to read or write.
+/// The maximum number of empty I/O buffers that a thread keeps for reuse.
 const SPARE_BUFFERS_MAX: usize = 64;
-/// A buffer larger than this is given back to the system when it is empty.
+/// An empty buffer with a larger capacity is freed instead of reused.
 pub(crate) const BUFFER_KEPT_BYTES_MAX: usize = 64 * 1024;
 /// A fresh buffer's size.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
@@ -70,7 +70,7 @@ pub(crate) enum Thread {
     },
 }
 
-/// What the connections of one thread share. Connections hold it as `Rc<Server>`.
+/// The state that the connections of one thread share. Connections hold it as `Rc<Server>`.
 pub struct Server {
     pub(crate) thread: Thread,
     pub(crate) shared: Arc<Shared>,
@@ -79,29 +79,30 @@ pub struct Server {
     pub(crate) fronts: RefCell<Vec<Rc<FrontHandle>>>,
     /// The number of moves to or from a front thread.
     pub(crate) moves: Cell<u64>,
-    /// Set when the member has loaded its data.
+    /// The node's pub/sub service, cached once the node has loaded its data.
     channels: OnceCell<Rc<dyn Channels>>,
     pub(crate) env: Env,
     pub(crate) counters: Counters,
     pub(crate) hot_keys: HotKeys,
     pub(crate) password: Option<String>,
     pub(crate) logins: Logins,
-    /// Set when the member has loaded its data.
+    /// The live view of the ACL users. Set once the node has loaded its data.
     roster: OnceCell<Rc<Roster>>,
-    /// Grows with each change of users; never 0.
+    /// Incremented whenever the ACL users change. Never 0.
     pub(crate) users_version: Cell<u64>,
     pub(crate) audit: Audit,
     pub(crate) tap: quorate_api::traffic::Tap,
-    /// The node's default for reads.
+    /// The node's default consistency level for reads.
     pub(crate) consistency: Consistency,
     pub(crate) strangers: Strangers,
     me: Weak<Self>,
     pub(crate) version: String,
     pub(crate) master_name: String,
     pub(crate) is_cluster_mode: bool,
-    /// The group as the last events of Sentinel have left it.
+    /// The Raft group's topology as of the last published Sentinel events.
     pub(crate) announced: RefCell<Option<Group>>,
-    /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
+    /// Whether clients are disconnected because the node is partitioned and its group has other
+    /// nodes. Updated by [`Server::topology_changed`].
     pub(crate) lets_go: Cell<bool>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<Certificates>,
@@ -114,7 +115,7 @@ pub struct Server {
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: Atomic<usize>,
-    /// Bytes of the invalidations that wait for all connections.
+    /// The total size of the queued invalidations of all connections.
     invalidation_bytes: Rc<Cell<usize>>,
     /// The invalidations that other connections have redirected, by the ID of the recipient.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
@@ -133,7 +134,7 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// 40 random hexadecimal digits.
+/// Returns an ID of 40 random hexadecimal digits.
 pub(crate) fn random_id(env: &Env) -> String {
     let draw = || env.rng.next_u64();
     let mut id = format!("{:016x}{:016x}{:016x}", draw(), draw(), draw());
@@ -142,7 +143,7 @@ pub(crate) fn random_id(env: &Env) -> String {
 }
 
 impl Server {
-    /// A front-end for `api`.
+    /// Creates the main thread's Redis server for the node behind `api`.
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         let mut settings = settings::built_in(&options);
         let (diagnostics, of_diagnostics) = Diagnostics::new();
@@ -242,12 +243,12 @@ impl Server {
         self.publish_controls();
     }
 
-    /// Numbers the connections from 1, for tests that name them. To be called before the first one.
+    /// Makes client IDs start at 1, for tests. Must be called before the first connection opens.
     pub fn number_connections_from_one(&self) {
         self.shared.registry.number_after(0);
     }
 
-    /// The front-end's own figures.
+    /// Returns the front-end's statistics, summed over all threads.
     pub fn stats(&self) -> Stats {
         let rate_of_fronts = self.collect_counters();
         let mut stats = self.counters.stats(self.shared.registry.len(), self.env.clock.now());
@@ -255,7 +256,8 @@ impl Server {
         stats
     }
 
-    /// Lets every connection answer what it has read, then close; new ones are told so and closed.
+    /// Begins a graceful shutdown. Each connection replies to the commands that it has read, and
+    /// then closes. New connections receive an error and are closed.
     pub fn drain(&self) {
         self.draining.set(true);
         self.publish_controls();
@@ -269,7 +271,7 @@ impl Server {
         Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), &self.shared.pool))
     }
 
-    /// What HELLO and INFO call the mode.
+    /// Returns the server mode that HELLO and INFO report.
     pub(crate) fn mode(&self) -> &'static str {
         if self.is_cluster_mode { "cluster" } else { "standalone" }
     }
@@ -279,9 +281,9 @@ impl Server {
         self.draining.get()
     }
 
-    /// True while the member reads its data back after a start.
+    /// Returns whether the node is still loading its data after startup.
     pub(crate) fn is_loading(&self) -> bool {
-        // This runs for each command. A member loads only once, so it is not asked again.
+        // This runs for every command. A node loads only once, so stop asking once it has finished.
         if self.loading.get() {
             self.loading.set(self.api().is_loading());
             if !self.loading.get() {
@@ -291,7 +293,7 @@ impl Server {
         self.loading.get()
     }
 
-    /// Subscribes to changes of users.
+    /// Subscribes to changes of the ACL users.
     fn follow_users(&self) {
         let (roster, me) = (self.api().roster(), Weak::clone(&self.me));
         roster.listen(move || {
@@ -303,7 +305,7 @@ impl Server {
         self.users_changed();
     }
 
-    /// Makes every connection check its rights again, even a blocked or subscribed one.
+    /// Makes every connection recheck its permissions, even a blocked or subscribed connection.
     fn users_changed(&self) {
         self.users_version.set(self.users_version.get() + 1);
         self.publish_controls();
@@ -312,7 +314,7 @@ impl Server {
         }
     }
 
-    /// The users as this node knows them.
+    /// Returns this node's current view of the ACL users.
     pub(crate) fn users(&self) -> Arc<Users> {
         match (&self.thread, self.roster.get()) {
             (Thread::Front { controls, .. }, _) => Arc::clone(&controls.borrow().users),
@@ -321,7 +323,7 @@ impl Server {
         }
     }
 
-    /// The member's pub/sub.
+    /// Returns the node's pub/sub service.
     pub(crate) fn channels(&self) -> Rc<dyn Channels> {
         if self.is_loading() {
             return self.api().channels();
@@ -329,7 +331,8 @@ impl Server {
         Rc::clone(self.channels.get_or_init(|| self.api().channels()))
     }
 
-    /// Why no further connection is served.
+    /// Returns the error for a new connection if the node is shutting down or at its connection
+    /// limit.
     pub(crate) fn refusal(&self) -> Option<Answer> {
         if self.is_draining() {
             // This tells clients that nothing was changed, and that they can ask another member.
@@ -349,13 +352,14 @@ impl Server {
         Ok(Reply::err("max number of clients reached"))
     }
 
-    /// An empty buffer.
+    /// Returns an empty I/O buffer, reusing a spare one if possible.
     pub(crate) fn take_buffer(&self) -> Vec<u8> {
         let spare = self.spare_buffers.borrow_mut().pop();
         spare.unwrap_or_else(|| Vec::with_capacity(BUFFER_BYTES))
     }
 
-    /// Takes a buffer back for the next connection, unless it has grown.
+    /// Keeps `buffer` for reuse, unless its capacity is unsuitable or there are enough spare
+    /// buffers.
     pub(crate) fn give_buffer(&self, mut buffer: Vec<u8>) {
         let mut spare = self.spare_buffers.borrow_mut();
         if (BUFFER_BYTES..=BUFFER_KEPT_BYTES_MAX).contains(&buffer.capacity())

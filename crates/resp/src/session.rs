@@ -37,28 +37,28 @@ use crate::transaction::Multi;
 use crate::watches::Watches;
 use crate::worker::{Job, Permit};
 
-/// The most deliveries to subscribers in one turn of a publisher. Then the subscribers get a turn.
+/// How many message deliveries a publisher may cause per poll before it yields to subscribers.
 pub(crate) const TURN_COPIES_MAX: usize = 4 * 1024;
 
-/// What CLIENT REPLY has asked for.
+/// The reply mode set by CLIENT REPLY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replying {
-    /// Every command is answered.
+    /// Every command gets a reply.
     On,
-    /// None is.
+    /// No command gets a reply.
     Off,
-    /// The next one is not.
+    /// The next command gets no reply.
     Skip,
 }
 
-/// What became of a command.
+/// The result of trying to execute a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
-    /// It is on its way: go on with the next one.
+    /// The command was executed or submitted, so the connection continues with the next command.
     Done,
-    /// It has to wait: pass it in again when the connection is unblocked.
+    /// The command must wait, and is passed in again when the connection is unblocked.
     Later,
-    /// It was answered without being executed.
+    /// The command was rejected with an error instead of being executed.
     Refused,
 }
 
@@ -68,13 +68,13 @@ pub(crate) struct Session {
     pub(crate) profile: Arc<Profile>,
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: Replies,
-    /// The next answer, while the worker has it.
+    /// The worker thread's job that converts and measures the next response, while the job runs.
     pub(crate) preparing: Option<Job<offloading::Measured>>,
-    /// The size of the answer that is being delivered, if the worker has measured it.
+    /// The encoded size of the current response, if the worker thread has measured it.
     measured_bytes: Option<usize>,
-    /// What was translated in this turn.
+    /// The bytes of commands translated on this thread during the current poll.
     translated_bytes: usize,
-    /// For the command that has waited for the worker, until the end of the turn.
+    /// The permit to use the worker thread that a command has waited for. Expires after this poll.
     pub(crate) permit: Option<Permit>,
     pub(crate) db: u8,
     pub(crate) access: Access,
@@ -82,9 +82,9 @@ pub(crate) struct Session {
     /// The user names in the client's certificate.
     pub(crate) certified_names: Vec<String>,
     pub(crate) replying: Replying,
-    /// True while the current command must not be answered.
+    /// Whether CLIENT REPLY suppresses the reply to the current command.
     pub(crate) muted: bool,
-    /// The current command, until it is answered.
+    /// The command that is being executed, until it gets a reply or its dispatch ends.
     pub(crate) under_way: Option<Counted>,
     pub(crate) meter: Meter,
     unanswered: Unanswered,
@@ -98,19 +98,20 @@ pub(crate) struct Session {
     /// Set by CLIENT TRACKING ON.
     pub(crate) tracking: Option<Box<Tracking>>,
     pub(crate) executed: Executed,
-    /// Deliveries to subscribers in this turn.
+    /// The number of message deliveries to subscribers that this poll has caused.
     pub(crate) copies: usize,
     /// The size of `multi` and `watches`.
     pub(crate) transaction_bytes: usize,
-    /// The turn's budget for replies ended before all available answers were taken.
+    /// This poll reached its limit on reply bytes while more responses were pending.
     pub(crate) has_more_answers: bool,
-    /// What CLIENT CONSISTENCY or READONLY asked for; `None`: the node's default.
+    /// The read consistency set by CLIENT CONSISTENCY or READONLY, or `None` for the node's
+    /// default.
     pub(crate) consistency: Option<Consistency>,
     pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
     pub(crate) blocked: Blocked,
     pub(crate) delivery: Delivery,
-    /// No more commands; what is answered is sent, then the connection is closed.
+    /// The connection executes no more commands, and closes after sending the pending replies.
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
     pub(crate) idle_alarm: Option<(Sleep, usize)>,
@@ -162,7 +163,7 @@ impl Session {
         }
     }
 
-    /// Which limits the decoder applies.
+    /// Returns whether the client is authenticated, which determines the decoder's size limits.
     pub(crate) fn trust(&self) -> Trust {
         if self.access.is_known() { Trust::Known } else { Trust::Stranger }
     }
@@ -178,12 +179,12 @@ impl Session {
             && !self.has_said_much()
     }
 
-    /// The next turn has its limits anew.
+    /// Resets the per-poll limits, and releases any unused permit for the worker thread.
     pub(crate) fn renew_limits(&mut self) {
         (self.copies, self.translated_bytes, self.permit) = (0, 0, None);
     }
 
-    /// True when subscribers should read before more is published.
+    /// Returns whether this publisher must yield so that subscribers can read.
     pub(crate) fn has_said_much(&self) -> bool {
         self.copies >= TURN_COPIES_MAX
     }

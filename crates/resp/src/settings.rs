@@ -9,7 +9,7 @@ use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
 
 use crate::options::{Options, Setting};
 
-/// All nodes share it through the log, as they do the [`EvictionSettings`].
+/// A cluster-wide setting that the Raft log replicates, like the [`EvictionSettings`].
 pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
 
 /// Settings that are the same on every node: name, value, and why CONFIG SET can't change it.
@@ -50,7 +50,7 @@ const ENCODINGS: &str =
     "OBJECT ENCODING always reports the encoding that Redis would use by default";
 const SHARED: &str = "it is the same for all nodes and versions";
 
-/// The settings that only a new version or a restart changes.
+/// Returns the built-in settings that have no change function, with their initial values.
 pub(crate) fn built_in(options: &Options) -> Vec<Setting> {
     let shared = [
         Setting::fixed("cluster-enabled", if options.is_cluster_mode { "yes" } else { "no" }),
@@ -62,7 +62,7 @@ pub(crate) fn built_in(options: &Options) -> Vec<Setting> {
     fixed.chain(shared).chain(eviction.map(|(name, value)| Setting::fixed(name, value))).collect()
 }
 
-/// Why a fixed setting can't be changed.
+/// Returns the reason why CONFIG SET cannot change the fixed setting `name`.
 pub(crate) fn why_fixed(name: &str) -> &'static str {
     match FIXED.iter().find(|(fixed, ..)| *fixed == name) {
         Some((_, _, why)) => why,
@@ -71,7 +71,7 @@ pub(crate) fn why_fixed(name: &str) -> &'static str {
     }
 }
 
-/// The flag that somebody means who sends CONFIG SET for the unknown `name`.
+/// Returns the command-line flag that matches the unknown CONFIG SET parameter `name`, if any.
 pub(crate) fn flag_for(name: &str) -> Option<&'static str> {
     let flags = [
         "max-memory",

@@ -9,9 +9,9 @@ use quorate_env::Mono;
 
 use crate::calls::Calls;
 
-/// The most kinds of errors that are counted separately, as in Redis. Scripts can make up any.
+/// The limit on distinct error codes that are counted, as in Redis. Scripts can invent codes.
 const ERROR_KINDS_MAX: usize = 128;
-/// A longer first word is not taken for the kind of an error.
+/// The maximum length of an error's first word for it to count as an error code.
 const ERROR_WORD_BYTES_MAX: usize = 31;
 
 /// The counters of one [`crate::Server`], since start or CONFIG RESETSTAT.
@@ -43,14 +43,14 @@ pub(crate) struct Counters {
     pub(crate) commands: Cell<u64>,
     pub(crate) bytes_in: Cell<u64>,
     pub(crate) bytes_out: Cell<u64>,
-    /// Subscribers that read too slowly.
+    /// The number of subscribers that were disconnected for reading too slowly.
     pub(crate) cut: Cell<u64>,
     errors: RefCell<BTreeMap<String, u64>>,
     /// The requests that have failed with CROSSSLOT.
     pub(crate) cross_slot: RefCell<CrossSlot>,
-    /// The figures of each command.
+    /// The statistics of each command.
     pub(crate) calls: Calls,
-    /// The current second, its commands, and those of the second before.
+    /// The current second, its command count, and the previous second's command count.
     rate: Cell<(u64, u64, u64)>,
     /// The node's status at the last CONFIG RESETSTAT. The node never resets its own counters, so
     /// INFO subtracts these values.
@@ -70,7 +70,7 @@ pub(crate) fn is_built_in(word: &str) -> bool {
 }
 
 impl Counters {
-    /// Commands executed in one turn of a connection.
+    /// Adds the commands of one poll of a connection to the total and to the rate.
     pub(crate) fn count_commands(&self, now: Mono, count: u64) {
         add(&self.commands, count);
         self.count_rate(now, count);
@@ -97,7 +97,7 @@ impl Counters {
         }
     }
 
-    /// An error reply.
+    /// Counts an error reply with the error code `word`.
     pub(crate) fn count_error(&self, word: &str) {
         let mut errors = self.errors.borrow_mut();
         match errors.get_mut(word) {
@@ -106,7 +106,7 @@ impl Counters {
         }
     }
 
-    /// An error reply whose first word may be its own, like `NOGROUP`.
+    /// Counts an error reply, using its first word if it has a custom code such as `NOGROUP`.
     pub(crate) fn count_reply(&self, error: &ReplyError) {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#:,".contains(&byte);
         let has_space = |word: &str| {
@@ -122,7 +122,8 @@ impl Counters {
         self.count_error(own.unwrap_or(error.code.word()));
     }
 
-    /// Starts again from zero. `status` has the node's present counters.
+    /// Resets the counters for CONFIG RESETSTAT. The node's counters in `status` become the
+    /// baseline.
     pub(crate) fn reset(&self, status: &Status) {
         **self.status_at_reset.borrow_mut() = status.clone();
         self.calls.follow_scripts(&status.script_calls);
@@ -159,7 +160,7 @@ impl Counters {
         }
     }
 
-    /// The figures.
+    /// Returns a snapshot of the counters.
     pub(crate) fn stats(&self, connections: usize, now: Mono) -> Stats {
         Stats {
             connections,

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use crate::registry::Profile;
 
-/// Clients log in as soon as they have connected.
+/// The time that a client has to log in. Clients normally log in right after connecting.
 pub(crate) const STRANGER_TIME: Duration = Duration::from_secs(60);
-/// Strangers get the limit on connections divided by this.
+/// Unauthenticated connections may use at most `1 / SHARE` of the connection limit.
 const SHARE: usize = 4;
 
-/// The strangers of a node, by the numbers of their connections.
+/// The unauthenticated connections, by client ID.
 #[derive(Debug, Default)]
 pub(crate) struct Strangers(RefCell<BTreeMap<u64, Arc<Profile>>>);
 
 impl Strangers {
-    /// Registers a stranger. If there are too many, the oldest is closed, so that a new client
-    /// always has time to log in.
+    /// Registers an unauthenticated connection. If there are too many, the oldest is closed, so
+    /// that a new client always has time to log in.
     pub(crate) fn enter(&self, profile: &Arc<Profile>, connections_max: usize) {
         let mut strangers = self.0.borrow_mut();
         drop(strangers.insert(profile.id, Arc::clone(profile)));
@@ -31,7 +31,7 @@ impl Strangers {
         }
     }
 
-    /// It has logged in, or gone.
+    /// Unregisters a connection that has logged in or closed.
     pub(crate) fn leave(&self, id: u64) {
         drop(self.0.borrow_mut().remove(&id));
     }

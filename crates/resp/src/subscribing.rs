@@ -12,39 +12,39 @@ use crate::calls::Counted;
 use crate::session::{Session, TURN_COPIES_MAX};
 use crate::subscriptions::put_confirmation;
 
-/// Topics of one step, which takes about a millisecond.
+/// The number of topics (channels or patterns) per step. A step takes about a millisecond.
 const STEP_TOPICS: usize = 512;
-/// A command with at most so many arguments does not wait for other connections.
+/// A command with at most this many arguments runs even while the pub/sub service is busy.
 const FEW_TOPICS: usize = 8;
-/// A topic costs as much of a turn as this many deliveries of a message.
+/// Processing one topic counts as this many message deliveries against `TURN_COPIES_MAX`.
 const TOPIC_COPIES: usize = 8;
 
-/// What is done with the next topics.
+/// The operation that the next step applies to its topics.
 pub(crate) enum Direction {
     Subscribe,
     Unsubscribe,
-    /// A SUBSCRIBE has failed with this answer: its new topics are removed again.
+    /// A SUBSCRIBE has failed with this error, so the topics that it added are being removed.
     Undo(Answer),
 }
 
-/// A command that changes subscriptions.
+/// The progress of a command that subscribes or unsubscribes.
 pub(crate) struct Subscribing {
     spec: &'static Spec,
     kind: TopicKind,
     args: OwnedArgs,
     direction: Direction,
-    /// The argument with the next topic.
+    /// The index of the argument that names the next topic.
     next: usize,
-    /// Topics that the connection did not have before.
+    /// The topics that this command has newly subscribed to, which a failure must remove.
     added: Vec<Topic>,
-    /// Those of each step.
+    /// The encoded confirmations, with one buffer per step.
     confirmations: Vec<Vec<u8>>,
-    /// The version of the users when its rights were checked.
+    /// The version of the ACL users when the command's permissions were checked.
     users_version: u64,
 }
 
 impl Subscribing {
-    /// The names for the next step.
+    /// Returns the topic names for the next step, and advances past them.
     fn take_names(&mut self) -> impl Iterator<Item = &[u8]> {
         let args = self.args.as_args();
         let end = args.len().min(self.next + STEP_TOPICS);
@@ -57,7 +57,7 @@ impl Subscribing {
 }
 
 impl Session {
-    /// Begins a command. All earlier ones are answered.
+    /// Starts subscribing or unsubscribing. All earlier commands must already have their replies.
     pub(crate) fn begin_subscribing(
         &mut self,
         spec: &'static Spec,
@@ -77,7 +77,7 @@ impl Session {
         }));
     }
 
-    /// Does the next step, if the turn has time for it.
+    /// Runs the command's next step. Returns false instead if this poll's budget is spent.
     pub(crate) fn go_on_subscribing(&mut self) -> bool {
         if self.has_said_much() {
             return false;
@@ -91,7 +91,8 @@ impl Session {
     }
 
     fn step(&mut self, mut command: Box<Subscribing>) {
-        // Many connections together must not keep the node's loop waiting either.
+        // Yield if all connections together have changed enough subscriptions to delay the event
+        // loop.
         if self.server.channels().is_busy() {
             self.copies = TURN_COPIES_MAX;
             if !(2..=FEW_TOPICS).contains(&command.args.as_args().len()) {
@@ -117,7 +118,7 @@ impl Session {
             return self.answer_late(of, refusal);
         }
         self.meter.answered(of);
-        // As in Redis, CLIENT REPLY does not silence what is pushed.
+        // As in Redis, CLIENT REPLY does not suppress push messages such as confirmations.
         for bytes in &command.confirmations {
             self.replies.push_with(|out, _| out.extend_from_slice(bytes));
         }
@@ -126,7 +127,7 @@ impl Session {
         }
     }
 
-    /// True after the last topic.
+    /// Subscribes to the next batch of topics. Returns true after the last batch.
     fn add_topics(&mut self, command: &mut Subscribing) -> Result<bool, Answer> {
         let (spec, kind) = (command.spec, command.kind);
         let topics = command.take_names().map(|name| Topic::named(kind, name));
@@ -150,7 +151,8 @@ impl Session {
         Ok(is_done)
     }
 
-    /// True after the last topic. A command without names removes all of its kind.
+    /// Unsubscribes from the next batch of topics, and returns true after the last batch. A command
+    /// without arguments removes all subscriptions of its kind.
     fn remove_topics(&mut self, command: &mut Subscribing) -> bool {
         let (kind, is_all) = (command.kind, command.args.as_args().len() == 1);
         let topic = |name: &[u8]| Topic { kind, name: Bytes::copy_from_slice(name) };
@@ -173,7 +175,8 @@ impl Session {
         }
     }
 
-    /// True after the last topic.
+    /// Removes a batch of the topics that a failed SUBSCRIBE added. Returns true after the last
+    /// batch.
     fn undo_topics(&mut self, command: &mut Subscribing) -> bool {
         let topics = command.added.split_off(command.added.len().saturating_sub(STEP_TOPICS));
         self.subscriptions.unsubscribe(&topics);
@@ -184,7 +187,7 @@ impl Session {
         command.added.is_empty()
     }
 
-    /// Keeps a confirmation for each name, with the number of subscriptions after it.
+    /// Buffers a confirmation for each topic name in `told`, with the resulting subscription count.
     fn confirm(&mut self, command: &mut Subscribing, told: &[(Option<Bytes>, usize)]) {
         let (word, mut out) = (command.spec.name.to_ascii_lowercase(), Vec::new());
         for (name, count) in told {

@@ -12,7 +12,7 @@ use quorate_api::{Channels, Delivery, Error, Reply, Subscriber, Topic, TopicCoun
 use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
 use crate::output::Output;
 
-/// The number in a confirmation: channels and patterns count together.
+/// Returns the subscription count for a confirmation. Channels and patterns count together.
 fn told(counts: TopicCounts, kind: TopicKind) -> usize {
     match kind {
         TopicKind::Channel | TopicKind::Pattern => counts.channels + counts.patterns,
@@ -33,7 +33,7 @@ impl Subscriptions {
         self.counts
     }
 
-    /// All of them.
+    /// Returns all subscribed channels and patterns.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.iter()
     }
@@ -53,7 +53,7 @@ impl Subscriptions {
         self.subscriber.get_or_insert_with(|| channels.enter()).subscribe(topics)
     }
 
-    /// Notes that `topic` is subscribed to; returns the number to confirm it with.
+    /// Records a subscription to `topic`, and returns the count for its confirmation.
     pub(crate) fn add(&mut self, topic: Topic) -> usize {
         let kind = topic.kind;
         if self.topics.insert(topic) {
@@ -69,7 +69,7 @@ impl Subscriptions {
         }
     }
 
-    /// Notes that `topic` is not subscribed to; returns the number to confirm it with.
+    /// Forgets the subscription to `topic`, and returns the count for its confirmation.
     pub(crate) fn remove(&mut self, topic: &Topic) -> usize {
         if self.topics.remove(topic) {
             *self.counts.of(topic.kind) -= 1;
@@ -77,13 +77,13 @@ impl Subscriptions {
         told(self.counts, topic.kind)
     }
 
-    /// All of one kind.
+    /// Returns the subscribed topics of one kind.
     pub(crate) fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = &Topic> {
         let first = Topic { kind, name: bytes::Bytes::new() };
         self.topics.range(first..).take_while(move |topic| topic.kind == kind)
     }
 
-    /// Moves messages into the output, as long as the client has little to read.
+    /// Moves queued messages into `output` until it holds `UNREAD_BYTES_FREE` unsent bytes.
     pub(crate) fn move_messages(&mut self, output: &mut Output, protocol: Protocol) {
         let Some(subscriber) = &mut self.subscriber else { return };
         while output.unsent_bytes() < UNREAD_BYTES_FREE
@@ -99,7 +99,7 @@ impl Subscriptions {
         self.subscriber.as_ref().map_or(0, |subscriber| subscriber.queued_bytes())
     }
 
-    /// True when the client has left too many messages waiting.
+    /// Returns whether the node has dropped this subscriber because too many messages queued up.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| subscriber.is_cut_off())
     }

@@ -23,27 +23,27 @@ use crate::words::is;
 /// The channel on which a RESP2 connection gets invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// Which keys a connection hears of.
+/// The keys for which a connection receives invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Those that it has read.
+    /// The keys that the connection has read.
     Default,
-    /// Those that it has read right after CLIENT CACHING YES.
+    /// The keys that the connection has read right after CLIENT CACHING YES.
     OptIn,
-    /// Those that it has read, except right after CLIENT CACHING NO.
+    /// The keys that the connection has read, except right after CLIENT CACHING NO.
     OptOut,
-    /// All with its prefixes.
+    /// All keys that match the connection's prefixes (BCAST).
     Broadcast,
 }
 
-/// What CLIENT TRACKING ON has asked for. CLIENT LIST shows it.
+/// The options of CLIENT TRACKING ON, which CLIENT LIST shows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) mode: Mode,
     pub(crate) no_loop: bool,
-    /// The connection that gets the invalidations.
+    /// The client ID of the REDIRECT target, which receives the invalidations.
     pub(crate) redirect: Option<u64>,
-    /// That connection was gone when there was one.
+    /// An invalidation could not be delivered because the REDIRECT target had closed.
     pub(crate) is_broken: bool,
 }
 
@@ -51,14 +51,15 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caching {
     Unsaid,
-    /// It applies to the next command or transaction.
+    /// CLIENT CACHING was received, and applies to the next command or transaction.
     Said,
-    /// That command was executed. A large one is submitted later, so it lasts until the next one.
+    /// The command after CLIENT CACHING was executed. A large command is submitted later, so this
+    /// state lasts until the following command.
     Used,
 }
 
-/// What the connection has executed last. The CLIENT commands of a transaction run after the node
-/// has answered all its other commands.
+/// The kind of request that the connection executed last. The CLIENT commands of a transaction run
+/// after the node has responded to all its other commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Executed {
     Command,
@@ -88,7 +89,7 @@ impl Tracking {
         }
     }
 
-    /// Enters the keys of the reads among `commands`, which get one reply.
+    /// Starts tracking the keys of the cacheable reads among `commands`, which share one reply.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     fn enter<'a>(
         &mut self,
@@ -119,7 +120,8 @@ fn is_cacheable(spec: &'static Spec, args: Args<'_>) -> bool {
     spec.asked_for(args).flags.has(Flags::READ) || spec.family == Family::Scripting
 }
 
-/// True when the reply may change while the named keys don't, so that it must not stay in a cache.
+/// Returns whether the reply depends on keys that the command does not name (SORT with BY or GET).
+/// Such a reply must not stay cached.
 fn reads_other_keys(spec: &Spec, args: Args<'_>) -> bool {
     spec.flags.has(Flags::SEEKS) && acl::sought(spec, args).is_some()
 }
@@ -129,7 +131,7 @@ fn keys_of<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
 }
 
 impl Session {
-    /// Enters the keys of a command that is submitted next, if it is a tracked read.
+    /// Starts tracking the keys of the command that is submitted next, if it is a tracked read.
     pub(crate) fn track_read(
         &mut self,
         spec: &'static Spec,
@@ -138,7 +140,7 @@ impl Session {
         self.tracking.as_mut().filter(|it| it.wants_read())?.enter([(spec, args)].into_iter())
     }
 
-    /// The same for the transaction, before EXEC.
+    /// Starts tracking the keys that the queued transaction reads. Called before EXEC.
     pub(crate) fn track_transaction(&mut self) -> Option<TrackedRead> {
         let multi = self.multi.as_ref()?;
         let reads = multi.commands().any(|(spec, args)| is_cacheable(spec, args));
@@ -151,15 +153,15 @@ impl Session {
         (tracking.wants_read() || multi.has(chooses)).then(|| tracking.enter(multi.commands()))?
     }
 
-    /// Invalidations from now on wait for the reply that was awaited last.
+    /// Holds back new invalidations until the reply to the tracked `read` has reached the output.
     pub(crate) fn await_tracked(&mut self, read: Option<TrackedRead>) {
         if let Some(TrackedRead(queue)) = read {
             self.replies.await_read_end(queue);
         }
     }
 
-    /// A read that may wait for hours can't hold invalidations back. Its keys are invalidated after
-    /// its reply instead.
+    /// Invalidates the keys of a blocking read right after its reply. Such a read may wait for
+    /// hours, so it cannot hold back other invalidations as a tracked read does.
     pub(crate) fn invalidate_after_wait(&mut self, spec: &'static Spec, args: Args<'_>) {
         if let Some(tracking) = &self.tracking
             && tracking.wants_read()
@@ -170,14 +172,14 @@ impl Session {
         }
     }
 
-    /// Before each command of a connection that tracks.
+    /// Clears a CLIENT CACHING choice that has been used. Called before each command.
     pub(crate) fn forget_used_caching(&mut self) {
         if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Used) {
             tracking.caching = Caching::Unsaid;
         }
     }
 
-    /// After each command but CLIENT.
+    /// Marks a pending CLIENT CACHING choice as used. Called after each command except CLIENT.
     pub(crate) fn use_caching(&mut self) {
         if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Said)
             && self.multi.is_none()
@@ -186,13 +188,14 @@ impl Session {
         }
     }
 
-    /// Ends the tracking. What waits to be sent is dropped.
+    /// Turns tracking off, and discards the queued invalidations.
     pub(crate) fn end_tracking(&mut self) {
         self.tracking = None;
         self.profile.tracking.set(None);
     }
 
-    /// Moves invalidations on, as long as the client has little to read. True if more may wait.
+    /// Moves queued invalidations to the output or to the REDIRECT target. Returns true if the
+    /// output is full, so that more invalidations may be waiting.
     #[inline]
     pub(crate) fn move_invalidations(&mut self, waker: &Waker) -> bool {
         if self.tracking.is_none() && !self.profile.is_redirect_target.get() {
@@ -229,7 +232,7 @@ impl Session {
                     self.redirect(told, target);
                 }
                 (Some(_), None, Some(id)) => self.tell_broken_redirect(id),
-                // RESP2 has no place for it.
+                // RESP2 has no push messages, so the invalidation is dropped.
                 (Some(_), None, None) if self.replies.protocol == Protocol::Resp2 => {}
                 (Some(told), None, None) => self.push_invalidation(&told),
             }
@@ -249,7 +252,7 @@ impl Session {
         self.replies.put_with(|out, protocol| put(out, protocol, told));
     }
 
-    /// A broadcast must not tell the names of keys that the user may not use.
+    /// Removes the keys that the user may not access, so that BCAST does not reveal their names.
     fn visible(&self, invalidation: Invalidation) -> Option<Invalidation> {
         let Invalidation::Keys(keys) = &invalidation else { return Some(invalidation) };
         if self.access.is_free(self.server.users_version.get()) {

@@ -17,7 +17,7 @@ pub(crate) struct Queued {
     pub(crate) spec: &'static Spec,
     pub(crate) of: Counted,
     pub(crate) args: OwnedArgs,
-    /// Set by [`Multi::translate`], if it is translated.
+    /// Set by [`Multi::translate`] if the command needs translation.
     translation: Option<Box<Result<Translation, Reply>>>,
 }
 
@@ -27,48 +27,48 @@ pub(crate) struct Multi {
     queued: Vec<Queued>,
     bytes: usize,
     untranslated_bytes: usize,
-    /// Its translations have more bytes than a transaction may have.
+    /// The translated commands exceed the size limit of a transaction.
     is_too_large: bool,
-    /// A command could not be queued: EXEC will refuse.
+    /// A command could not be queued, so EXEC will fail with EXECABORT.
     pub(crate) aborted: bool,
 }
 
 impl Multi {
-    /// Commands queued.
+    /// Returns the number of queued commands.
     pub(crate) fn len(&self) -> usize {
         self.queued.len()
     }
 
-    /// True if a command may change something.
+    /// Returns whether any queued command is a write.
     pub(crate) fn has_writes(&self) -> bool {
         self.queued.iter().any(|queued| queued.spec.flags.has(Flags::WRITE))
     }
 
-    /// True if one of its commands `is_meant`.
+    /// Returns whether any queued command satisfies `is_meant`.
     pub(crate) fn has(&self, is_meant: impl Fn(&Spec, Args<'_>) -> bool) -> bool {
         self.queued.iter().any(|queued| is_meant(queued.spec, queued.args.as_args()))
     }
 
-    /// Its commands.
+    /// Returns the queued commands.
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&'static Spec, Args<'_>)> {
         self.queued.iter().map(|queued| (queued.spec, queued.args.as_args()))
     }
 
-    /// True if it has a command that would not wait for earlier ones by itself: a message, or a
-    /// change of functions, which passes the commands that are still in a shard.
+    /// Returns whether a queued command could overtake the connection's earlier commands: PUBLISH,
+    /// SPUBLISH, or FUNCTION, which does not wait for commands that a shard is still executing.
     pub(crate) fn could_overtake(&self) -> bool {
         let could =
             |id| matches!(id, CommandId::Publish | CommandId::Spublish | CommandId::Function);
         self.queued.iter().any(|queued| could(queued.spec.id))
     }
 
-    /// Bytes held.
+    /// Returns the size of the queued commands in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Queues a command; refused when the transaction grows too large. Its `watched_bytes` count,
-    /// because the watched keys go into the same entry.
+    /// Queues a command, or fails if the transaction would grow too large. `watched_bytes` counts
+    /// towards the limit, because the watched keys go into the same log entry.
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
@@ -94,13 +94,13 @@ impl Multi {
         Ok(())
     }
 
-    /// What [`Multi::translate`] has to go through at most.
+    /// Returns an upper bound on the bytes that [`Multi::translate`] must process.
     pub(crate) fn untranslated_bytes(&self) -> usize {
         self.untranslated_bytes
     }
 
-    /// Translates the commands that need it, unless that is done. `format` returns the cluster's
-    /// format.
+    /// Translates the commands that the node does not implement, unless already done. `format`
+    /// returns the cluster's format version.
     pub(crate) fn translate(&mut self, format: impl Fn() -> u64) {
         if std::mem::take(&mut self.untranslated_bytes) == 0 {
             return;
@@ -110,7 +110,7 @@ impl Multi {
             let translation = translated::translate(queued.spec, queued.args.as_args(), &format);
             bytes += translation.as_ref().map_or(0, |it| it.args.as_args().payload_bytes());
             queued.translation = Some(Box::new(translation));
-            // Compressed values could fill the memory.
+            // Stop early, because decompressed RESTORE payloads could exhaust the memory.
             if bytes > COMMAND_BYTES_MAX {
                 self.is_too_large = true;
                 return;
@@ -118,7 +118,7 @@ impl Multi {
         }
     }
 
-    /// True if it was translated only in part, and must not be executed.
+    /// Returns whether translation stopped at the size limit, so that the transaction must not run.
     pub(crate) fn is_too_large(&self) -> bool {
         self.is_too_large
     }
@@ -145,7 +145,8 @@ impl Multi {
                 By::Nobody(denied)
             } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
                 calls.push(call(command::spec(CommandId::Eval), script));
-                // The node counts what scripts call.
+                // The node counts the commands that scripts call, so do not count this PUBLISH
+                // twice.
                 of = Counted::NONE;
                 By::Node
             } else if let Some(translation) = translation {
@@ -171,8 +172,8 @@ impl Multi {
     }
 }
 
-/// A PUBLISH as a script. The leader publishes the messages of scripts, and only it can keep those
-/// of a transaction with scripts in order.
+/// Rewrites PUBLISH or SPUBLISH as an EVAL. The leader publishes the messages of scripts, so only
+/// the leader can order all messages of a transaction that contains scripts.
 fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
     const EVAL: [&[u8]; 3] = [b"EVAL", b"return redis.call(ARGV[1], ARGV[2], ARGV[3])", b"0"];
     let is_message = matches!(spec.id, CommandId::Publish | CommandId::Spublish);
@@ -187,44 +188,44 @@ struct Part {
     by: By,
 }
 
-/// Who answers a command.
+/// The source of the reply to one command of a transaction.
 #[derive(Debug)]
 enum By {
     Node,
-    /// The node answers its translation.
+    /// The node executes a translated command, and `Finish` converts the node's reply.
     Translation(Finish),
     Connection(&'static Spec, OwnedArgs),
-    /// There was nothing to execute: this is the reply.
+    /// The command is not executed (because it was denied, for example), and this is its reply.
     Nobody(Reply),
 }
 
 impl By {
-    /// True if there is a reply of the node.
+    /// Returns whether the node's response contains a reply for this command.
     fn is_node(&self) -> bool {
         matches!(self, Self::Node | Self::Translation(_))
     }
 }
 
-/// For each command of a transaction, who answers it.
+/// Records the source of each reply of a transaction, so that local replies can be merged in.
 #[derive(Debug)]
 pub(crate) struct Splice {
     parts: Vec<Part>,
 }
 
 impl Splice {
-    /// True when the node answers for every command, so that nothing is spliced.
+    /// Returns whether all replies come unchanged from the node, so that nothing must be merged.
     pub(crate) fn is_remote(&self) -> bool {
         self.parts.iter().all(|part| matches!(part.by, By::Node))
     }
 
-    /// True if making one of the replies may take long.
+    /// Returns whether converting one of the node's replies may be expensive.
     pub(crate) fn has_work(&self) -> bool {
         self.parts
             .iter()
             .any(|part| matches!(&part.by, By::Translation(finish) if finish.is_work()))
     }
 
-    /// For each reply of the node, what makes it the client's. The caller must apply them.
+    /// Takes the conversion for each of the node's replies. The caller must apply the conversions.
     pub(crate) fn take_finishes(&mut self) -> Vec<Finish> {
         let take = |part: &mut Part| match &mut part.by {
             By::Node => Some(Finish::Plain),
@@ -241,13 +242,13 @@ impl Splice {
         self.parts.iter().any(|part| is_wait(&part.by))
     }
 
-    /// The commands.
+    /// Returns each command's index in the statistics.
     pub(crate) fn counted(&self) -> impl Iterator<Item = Counted> {
         self.parts.iter().map(|part| part.of)
     }
 
-    /// Puts local replies between those of the node. `local` is called only when the transaction
-    /// took effect, in the order of the commands, with the position of each.
+    /// Merges local replies into the node's response. If the transaction took effect, calls `local`
+    /// for each local command in order, with the command's position.
     pub(crate) fn splice(
         &self,
         answer: Answer,
@@ -256,8 +257,8 @@ impl Splice {
         let replies = match answer? {
             Reply::Array(replies) => replies,
             Reply::Error(why) if is_cross_slot(&why) => return Ok(Reply::Error(why)),
-            // One of the commands can't be executed now. Nil would mean that a watched key has
-            // changed.
+            // The node rejected the whole transaction. Reply with EXECABORT, because nil would mean
+            // that a watched key has changed.
             Reply::Error(why) => {
                 return Ok(error::exec_abort_because(&why.spelled()));
             }

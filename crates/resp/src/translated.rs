@@ -15,10 +15,10 @@ use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
 use crate::words::is;
 
-/// In the compression of Redis' payloads, three bytes stand for up to 264.
+/// The maximum expansion of Redis' LZF compression: three bytes can decode to 264.
 const UNPACKED_PER_BYTE_MAX: usize = 88;
 
-/// What to ask the node, and what to do with its reply.
+/// The command to submit to the node, and the conversion to apply to the node's reply.
 #[derive(Debug)]
 pub(crate) struct Translation {
     pub(crate) spec: &'static Spec,
@@ -26,7 +26,7 @@ pub(crate) struct Translation {
     pub(crate) finish: Finish,
 }
 
-/// How the node's reply becomes the client's.
+/// The conversion from the node's reply to the client's reply.
 #[derive(Debug)]
 pub(crate) enum Finish {
     Lcs(lcs::Lcs),
@@ -34,20 +34,21 @@ pub(crate) enum Finish {
     Restore,
     Caches,
     FunctionDump,
-    /// A library that is gone already is no error.
+    /// For a repeatable FUNCTION DELETE: replies OK even if the library no longer exists.
     FunctionGone,
-    /// With the function that was running when it was asked.
+    /// For FUNCTION STATS: holds the function that was running when the command arrived.
     FunctionStats(Option<Box<Running>>),
-    /// It is passed on unchanged.
+    /// The node's reply is passed on unchanged.
     Plain,
-    /// There is nothing to restore: this is the reply, unless the key exists.
+    /// RESTORE's payload or TTL is invalid. The client gets this error, or BUSYKEY if the key
+    /// exists.
     NotRestored(Reply),
     /// The node has checked a user's access to a search index. This is the reply of ACL DRYRUN if
     /// the access was denied.
     DryRun(Reply),
 }
 
-/// Work that one turn of the connection may do for its client. See [`lcs::CELLS_MAX`].
+/// How many more table cells the LCS commands of one request may compute. See [`lcs::CELLS_MAX`].
 #[derive(Debug)]
 pub(crate) struct LcsBudget {
     cells: usize,
@@ -59,17 +60,18 @@ impl Default for LcsBudget {
     }
 }
 
-/// How many bytes the translation of a command may have to go through.
+/// Returns an upper bound on the bytes that translating a command must process.
 pub(crate) fn bytes_at_most(spec: &Spec, args: Args<'_>) -> usize {
     let is_packed = spec.id == CommandId::Restore
         || (spec.id == CommandId::Function && is(args.at(1), "RESTORE"));
     args.payload_bytes() * if is_packed { UNPACKED_PER_BYTE_MAX } else { 1 }
 }
 
-/// Translates a command with the flag `TRANSLATED`, for a cluster of this format.
+/// Translates a command that has the `TRANSLATED` flag. `format` returns the cluster's format
+/// version.
 ///
 /// # Errors
-/// The reply, if the node is not needed.
+/// Returns the client's reply if nothing needs to be submitted to the node.
 pub(crate) fn translate(
     spec: &Spec,
     args: Args<'_>,
@@ -88,8 +90,8 @@ pub(crate) fn translate(
 }
 
 impl Finish {
-    /// True if making the reply may take long. Other commands are pipelined, so that an import with
-    /// RESTORE needs few log entries.
+    /// Returns whether the conversion may be expensive. Other translated commands are pipelined, so
+    /// that an import with RESTORE needs few log entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
             Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
@@ -103,12 +105,12 @@ impl Finish {
         }
     }
 
-    /// Takes the work away: what is left passes a reply on as it is.
+    /// Takes the conversion, and leaves `Plain` in its place.
     pub(crate) fn take(&mut self) -> Self {
         std::mem::replace(self, Self::Plain)
     }
 
-    /// The reply to the client.
+    /// Converts the node's `reply` into the client's reply.
     pub(crate) fn reply(&self, reply: Reply, budget: &mut LcsBudget) -> Reply {
         match (self, reply) {
             (Self::FunctionGone, reply) if reply == Reply::err(NOT_FOUND) => Reply::Ok,

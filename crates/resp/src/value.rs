@@ -5,7 +5,7 @@ use quorate_api::limits::{INLINE_BYTES_MAX, NESTING_MAX};
 
 /// The largest bulk string that a client accepts (as Redis).
 const BULK_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Items of an aggregate for which memory is reserved before they arrive.
+/// The maximum number of an aggregate's elements for which memory is allocated in advance.
 const ITEMS_RESERVED_MAX: usize = 1024;
 
 /// A reply of either version of the protocol.
@@ -13,17 +13,17 @@ const ITEMS_RESERVED_MAX: usize = 1024;
 pub enum Value {
     /// `+OK`.
     Simple(String),
-    /// `-ERR ...`, with its first word.
+    /// An error such as `-ERR ...`. The text includes the error code.
     Error(String),
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// Bytes.
+    /// A bulk string.
     Bulk(Bytes),
-    /// No value, of any kind.
+    /// A null bulk string, a null array, or the RESP3 null.
     Nil,
-    /// A list.
+    /// An array.
     Array(Vec<Self>),
-    /// Pairs (RESP3).
+    /// A map's key-value pairs (RESP3).
     Map(Vec<(Self, Self)>),
     /// A set (RESP3).
     Set(Vec<Self>),
@@ -31,7 +31,7 @@ pub enum Value {
     Push(Vec<Self>),
     /// A floating point number (RESP3).
     Double(f64),
-    /// A truth value (RESP3).
+    /// A boolean (RESP3).
     Bool(bool),
     /// Text with its three-letter format (RESP3).
     Verbatim(String, Bytes),
@@ -57,7 +57,7 @@ pub enum ValueError {
     /// A malformed line.
     #[error("malformed reply line")]
     Line,
-    /// A line without an end.
+    /// A line is not terminated within the size limit.
     #[error("reply line too long")]
     LongLine,
     /// A bulk string that is too long.
@@ -68,7 +68,7 @@ pub enum ValueError {
     TooDeep,
 }
 
-/// An unfinished aggregate.
+/// An array, map, set or push message whose elements have not all arrived.
 #[derive(Debug)]
 struct Frame {
     kind: u8,
@@ -82,14 +82,14 @@ pub struct Decoder {
     frames: Vec<Frame>,
 }
 
-/// An element without the aggregates around it.
+/// One decoded RESP element: a complete value, or the header of an aggregate.
 enum Element {
     Value(Value),
     Frame(Frame),
 }
 
 impl Decoder {
-    /// At a reply's start.
+    /// Creates a decoder that expects the start of a reply.
     pub fn new() -> Self {
         Self::default()
     }
@@ -147,7 +147,7 @@ fn close(frame: Frame) -> Value {
     }
 }
 
-/// The element at the start of `input` and its length; `None` when it has not arrived in full.
+/// Decodes the first element of `input` and returns its size too, or `None` if it is incomplete.
 fn element(input: &[u8]) -> Result<Option<(usize, Element)>, ValueError> {
     let Some((&kind, rest)) = input.split_first() else { return Ok(None) };
     let Some(end) = rest.iter().take(INLINE_BYTES_MAX).position(|byte| *byte == b'\r') else {
@@ -182,7 +182,7 @@ fn element(input: &[u8]) -> Result<Option<(usize, Element)>, ValueError> {
     Ok(Some((length, Element::Value(value))))
 }
 
-/// A bulk string, verbatim text or bulk error whose header takes `length` bytes.
+/// Decodes a bulk string, verbatim string or bulk error whose header is `length` bytes long.
 fn bulk(
     kind: u8,
     line: &[u8],

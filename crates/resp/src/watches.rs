@@ -37,7 +37,7 @@ impl Watches {
         self.keys.len()
     }
 
-    /// Bytes held.
+    /// Returns the total length of the watched keys' names.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -47,7 +47,7 @@ impl Watches {
         self.keys.is_empty()
     }
 
-    /// Checks that `count` more keys with `bytes` in all may be watched.
+    /// Checks that `count` more keys, with a total length of `bytes`, may be watched.
     pub(crate) fn check(&self, count: usize, bytes: usize) -> Result<(), Reply> {
         if self.keys.len() + count > WATCHES_MAX || self.bytes + bytes > COMMAND_BYTES_MAX {
             return Err(Reply::err(format!("a connection can watch at most {WATCHES_MAX} keys")));
@@ -55,8 +55,8 @@ impl Watches {
         Ok(())
     }
 
-    /// Takes the node's answer to REVISIONS: one revision for each key, then that of the state.
-    /// A key that is watched already keeps its older revision.
+    /// Watches `keys`, given the node's response to REVISIONS: one revision per key, then the
+    /// revision of the state read. A key that is already watched keeps its older revision.
     pub(crate) fn add(&mut self, db: u8, keys: Vec<Bytes>, revisions: &[Reply]) -> Option<()> {
         let number = |reply: &Reply| match reply {
             Reply::Int(number) => u64::try_from(*number).ok(),
@@ -92,15 +92,15 @@ impl Watches {
         absent
     }
 
-    /// The same keys as watches for the node.
+    /// Returns the node's `Watch` conditions for the watched keys that did not exist.
     pub(crate) fn of_absent(&self) -> Vec<Watch> {
         let absent = self.keys.iter().filter(|(_, seen)| seen.is_absent());
         absent.map(|((db, key), seen)| seen.watch(*db, key.clone())).collect()
     }
 
-    /// Takes the answers to REVISIONS for each database of [`Watches::absent`]. Nothing had touched
-    /// these keys before the flush. A key that exists now has come with a SWAPDB; it keeps its old
-    /// revision, which breaks the watch.
+    /// Renews the watches of [`Watches::absent`] after the client's own flush, given one REVISIONS
+    /// reply per database. These keys were unchanged before the flush. A key that exists now came
+    /// from a SWAPDB, and keeps its old revision, so that EXEC aborts.
     pub(crate) fn renew(&mut self, answers: impl Iterator<Item = Reply>) {
         let mut absent = self.keys.iter_mut().filter(|(_, seen)| seen.is_absent());
         for answer in answers {
@@ -114,7 +114,7 @@ impl Watches {
         }
     }
 
-    /// What EXEC hands to the node.
+    /// Converts the watched keys into the conditions that EXEC submits to the node.
     pub(crate) fn into_vec(self) -> Vec<Watch> {
         self.keys.into_iter().map(|((db, key), seen)| seen.watch(db, key)).collect()
     }

@@ -14,7 +14,7 @@ pub(crate) fn is(argument: &[u8], name: &str) -> bool {
 /// True when the name of a command or setting, which is in lower case, matches `pattern` in any
 /// case.
 pub(crate) fn fits_name(pattern: &[u8], name: &str) -> bool {
-    // Limits the work that a client can ask for.
+    // Limits the CPU time that a client's pattern can consume.
     const PATTERN_BYTES_MAX: usize = 1024;
     pattern.len() <= PATTERN_BYTES_MAX
         && glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes())
@@ -25,7 +25,7 @@ pub(crate) fn shown(argument: &[u8]) -> String {
     String::from_utf8_lossy(argument.get(..128).unwrap_or(argument)).into_owned()
 }
 
-/// The database that `argument` names.
+/// Parses `argument` as a database index.
 pub(crate) fn database(argument: &[u8]) -> Result<u8, Reply> {
     let number = integer(argument).ok_or_else(Reply::not_an_integer)?;
     if i32::try_from(number).is_err() {
@@ -39,7 +39,7 @@ pub(crate) fn database(argument: &[u8]) -> Result<u8, Reply> {
         .ok_or_else(|| Reply::err("DB index is out of range"))
 }
 
-/// True for the subcommands of MEMORY that the connection answers, although MEMORY is a read.
+/// Returns whether this is MEMORY STATS or DOCTOR, which run locally although MEMORY is a read.
 pub(crate) fn is_about_node(spec: &Spec, args: Args<'_>) -> bool {
     spec.id == CommandId::Memory && (is(args.at(1), "STATS") || is(args.at(1), "DOCTOR"))
 }
