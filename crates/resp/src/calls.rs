@@ -182,7 +182,7 @@ impl Calls {
         }
     }
 
-    fn took(&self, of: Counted, Took { share, whole }: Took, calls: u32) {
+    fn took(&self, of: Counted, BatchTime { share, whole }: BatchTime, calls: u32) {
         if let Some(tally) = self.0.get(of.0) {
             tally.time.set(tally.time.get().saturating_add(share.saturating_mul(calls)));
             tally.latencies.get_or_init(Histogram::default).add(whole, calls.into());
@@ -241,14 +241,14 @@ impl Calls {
 
 /// The duration of a batch of commands that completed together, and one call's share of it.
 #[derive(Clone, Copy, Debug)]
-struct Took {
+struct BatchTime {
     share: Duration,
     whole: Duration,
 }
 
 /// The calls of one command that have completed since the last `Meter::read`.
 #[derive(Debug)]
-struct Answered {
+struct CompletedCalls {
     of: Counted,
     calls: u32,
     /// The number of commands per call: the transaction's length for EXEC, and otherwise 1.
@@ -260,7 +260,7 @@ struct Answered {
 pub(crate) struct Meter {
     /// The start of the busy time that is not counted yet.
     since: Option<Mono>,
-    answered: Vec<Answered>,
+    answered: Vec<CompletedCalls>,
     /// The number of commands among which the busy time is divided.
     commands: u32,
 }
@@ -302,7 +302,7 @@ impl Meter {
         let known = self.answered.iter_mut().find(|it| it.of == of && it.commands == commands);
         match known {
             Some(answered) => answered.calls = answered.calls.saturating_add(1),
-            None => self.answered.push(Answered { of, calls: 1, commands }),
+            None => self.answered.push(CompletedCalls { of, calls: 1, commands }),
         }
     }
 
@@ -311,8 +311,8 @@ impl Meter {
     pub(crate) fn read(&mut self, now: Mono, is_idle: bool, calls: &Calls) {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);
-        for Answered { of, calls: count, commands } in self.answered.drain(..) {
-            calls.took(of, Took { share: each.saturating_mul(commands), whole: time }, count);
+        for CompletedCalls { of, calls: count, commands } in self.answered.drain(..) {
+            calls.took(of, BatchTime { share: each.saturating_mul(commands), whole: time }, count);
         }
         if self.commands > 0 || is_idle {
             self.since = (!is_idle).then_some(now);

@@ -17,15 +17,15 @@ const ACL_LOG_ROWS_MAX: usize = 10_000;
 const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
 
 /// A numeric setting that the front-end stores itself, with its valid range.
-pub(crate) struct Own<'a> {
+pub(crate) struct OwnSetting<'a> {
     pub(crate) name: &'static str,
     pub(crate) value: &'a Atomic<usize>,
     range: RangeInclusive<usize>,
 }
 
 impl Server {
-    pub(crate) fn own(&self) -> [Own<'_>; 4] {
-        let own = |name, value, range| Own { name, value, range };
+    pub(crate) fn own(&self) -> [OwnSetting<'_>; 4] {
+        let own = |name, value, range| OwnSetting { name, value, range };
         [
             own("acllog-max-len", &self.shared.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
             own(MAXCLIENTS, &self.connections_max, 1..=MAXCLIENTS_MAX),

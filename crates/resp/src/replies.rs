@@ -80,7 +80,7 @@ pub(crate) enum Awaited {
 type HeldMessage = (Counted, Message, bool);
 
 /// A future reply (to PUBLISH or CLIENT KILL, for example), its command, and whether it is muted.
-type Owed = (Telling, Counted, bool);
+type DeferredReply = (Telling, Counted, bool);
 
 enum Slot {
     /// Consecutive pending responses to one kind of command that are simply sent, and their count.
@@ -94,7 +94,7 @@ enum Slot {
     /// A message that is published when all earlier commands are answered.
     Message(Box<HeldMessage>),
     /// A reply that a future produces, outside the connection's session with the node.
-    Told(Owed),
+    Told(DeferredReply),
     /// Follows the reply to a tracked read, and releases the invalidations held back for that read.
     ReadEnd(Rc<Invalidations>),
     /// An invalidation that must not be sent before the preceding reply.
@@ -384,12 +384,12 @@ impl Replies {
     }
 
     /// Queues a future that produces the reply to the latest command.
-    pub(crate) fn await_told(&mut self, owed: Owed) {
+    pub(crate) fn await_told(&mut self, owed: DeferredReply) {
         self.slots.push_back(Slot::Told(owed));
     }
 
     /// Puts a future at the front of the queue, so that its reply is sent next.
-    pub(crate) fn await_told_first(&mut self, owed: Owed) {
+    pub(crate) fn await_told_first(&mut self, owed: DeferredReply) {
         self.slots.push_front(Slot::Told(owed));
     }
 

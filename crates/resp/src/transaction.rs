@@ -142,29 +142,29 @@ impl Multi {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
-                By::Nobody(denied)
+                Source::Nobody(denied)
             } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
                 calls.push(call(command::spec(CommandId::Eval), script));
                 // The node counts the commands that scripts call, so do not count this PUBLISH
                 // twice.
                 of = Counted::NONE;
-                By::Node
+                Source::Node
             } else if let Some(translation) = translation {
                 match *translation {
                     Ok(Translation { spec, args, finish }) => {
                         calls.push(call(spec, args));
-                        By::Translation(finish)
+                        Source::Translation(finish)
                     }
-                    Err(reply) => By::Nobody(reply),
+                    Err(reply) => Source::Nobody(reply),
                 }
             } else if (spec.is_read() || spec.is_write()) && !is_about_node(spec, args.as_args()) {
                 calls.push(call(spec, args));
-                By::Node
+                Source::Node
             } else {
                 if spec.id == CommandId::Select {
                     db = database(args.as_args().at(1)).unwrap_or(db);
                 }
-                By::Connection(spec, args)
+                Source::Connection(spec, args)
             };
             parts.push(Part { of, by });
         }
@@ -185,12 +185,12 @@ fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
 #[derive(Debug)]
 struct Part {
     of: Counted,
-    by: By,
+    by: Source,
 }
 
 /// The source of the reply to one command of a transaction.
 #[derive(Debug)]
-enum By {
+enum Source {
     Node,
     /// The node executes a translated command, and `Finish` converts the node's reply.
     Translation(Finish),
@@ -199,7 +199,7 @@ enum By {
     Nobody(Reply),
 }
 
-impl By {
+impl Source {
     /// Returns whether the node's response contains a reply for this command.
     fn is_node(&self) -> bool {
         matches!(self, Self::Node | Self::Translation(_))
@@ -215,22 +215,22 @@ pub(crate) struct Splice {
 impl Splice {
     /// Returns whether all replies come unchanged from the node, so that nothing must be merged.
     pub(crate) fn is_remote(&self) -> bool {
-        self.parts.iter().all(|part| matches!(part.by, By::Node))
+        self.parts.iter().all(|part| matches!(part.by, Source::Node))
     }
 
     /// Returns whether converting one of the node's replies may be expensive.
     pub(crate) fn has_work(&self) -> bool {
         self.parts
             .iter()
-            .any(|part| matches!(&part.by, By::Translation(finish) if finish.is_work()))
+            .any(|part| matches!(&part.by, Source::Translation(finish) if finish.is_work()))
     }
 
     /// Takes the conversion for each of the node's replies. The caller must apply the conversions.
     pub(crate) fn take_finishes(&mut self) -> Vec<Finish> {
         let take = |part: &mut Part| match &mut part.by {
-            By::Node => Some(Finish::Plain),
-            By::Translation(finish) => Some(finish.take()),
-            By::Connection(..) | By::Nobody(_) => None,
+            Source::Node => Some(Finish::Plain),
+            Source::Translation(finish) => Some(finish.take()),
+            Source::Connection(..) | Source::Nobody(_) => None,
         };
         self.parts.iter_mut().filter_map(take).collect()
     }
@@ -238,7 +238,7 @@ impl Splice {
     /// True when the transaction has a WAIT, which counts the replicas after the transaction has
     /// taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
-        let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if matches!(spec.id, CommandId::Wait | CommandId::Waitaof));
+        let is_wait = |by: &Source| matches!(by, Source::Connection(spec, _) if matches!(spec.id, CommandId::Wait | CommandId::Waitaof));
         self.parts.iter().any(|part| is_wait(&part.by))
     }
 
@@ -276,12 +276,12 @@ impl Splice {
         let mut replies = replies.into_iter();
         let mut budget = LcsBudget::default();
         let spliced = self.parts.iter().enumerate().map(|(at, part)| match &part.by {
-            By::Node => replies.next().unwrap_or(Reply::Nil),
-            By::Translation(finish) => {
+            Source::Node => replies.next().unwrap_or(Reply::Nil),
+            Source::Translation(finish) => {
                 finish.reply(replies.next().unwrap_or(Reply::Nil), &mut budget)
             }
-            By::Connection(spec, args) => local(at, spec, args.as_args()),
-            By::Nobody(reply) => reply.clone(),
+            Source::Connection(spec, args) => local(at, spec, args.as_args()),
+            Source::Nobody(reply) => reply.clone(),
         });
         Ok(Reply::Array(spliced.collect()))
     }
