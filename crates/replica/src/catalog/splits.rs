@@ -15,14 +15,14 @@ use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::split::{self, SplitRecord, Stage, Step};
 
 impl Catalog {
-    /// The last split that this group has had a part in.
+    /// Returns the most recent split in which this group was the parent or the new shard.
     #[inline]
     pub fn split(&self) -> Option<&SplitRecord> {
         self.split.as_deref()
     }
 
-    /// The index of FORK, if a split has made this shard; otherwise 0. Earlier entries are its
-    /// parent's.
+    /// Returns the index of the FORK entry if a split has created this shard, and otherwise 0.
+    /// Earlier entries belong to the parent group.
     pub fn forked_at(&self) -> Index {
         self.forked_at
     }
@@ -49,7 +49,8 @@ impl Catalog {
         keyspace: &mut Keyspace,
         owner: &Ownership,
     ) -> Result<(), EngineError> {
-        // This state can be older than the namespaces, which come from the states of other groups.
+        // This state's format can predate namespaces, because `owner` comes from other groups'
+        // states.
         if !owner.namespaces.is_slots_only() {
             self.raise_format(keyspace, NAMESPACES_FORMAT)?;
         }
@@ -96,19 +97,19 @@ impl Catalog {
         self.set_shards(keyspace, ShardRecord::Root(Arc::new(layout)))
     }
 
-    /// True for a root whose Redis keys have gone to the first shard.
+    /// True for a root group that has transferred its Redis keys to the first shard.
     pub(crate) fn has_given_all_keys(&self) -> bool {
         let is_made = |it: &SplitRecord| matches!(it.stage, Stage::Made { .. } | Stage::Ended);
         self.ownership().is_none() && self.split().is_some_and(is_made)
     }
 
-    /// True for a root before its first split is made.
+    /// True for a root group that still owns all Redis keys, because no split has taken effect.
     pub(crate) fn has_all_keys(&self) -> bool {
         self.shard_map().is_some_and(|map| map.count() == 0) && !self.has_given_all_keys()
     }
 
-    /// Returns true if this group owns the keys that `plan` moves and, if it is a shard, others.
-    /// The plan must not divide a search index.
+    /// Returns true if this group owns the keys that `plan` moves and, if the group is a shard,
+    /// would keep some other keys. The plan must not divide a search index.
     pub fn can_split(&self, keyspace: &Keyspace, plan: &Split) -> bool {
         let keeps_indexes =
             |(left, _): (Ownership, _)| keyspace.index_conflict(&left.namespaces).is_none();
@@ -135,7 +136,7 @@ impl Catalog {
             None => plan.first_shard().map(|child| (None, child)),
         };
         match (step, halves) {
-            // With these counts, SPLIT and FORK take no time, however many keys there are.
+            // Count both halves' keys in advance, so that SPLIT and FORK take constant time.
             (Step::Begin(_), Some((left, child))) => {
                 let kept = left.as_ref().map(Ownership::keys).unwrap_or_default();
                 keyspace.count_keys(&[kept, child.keys()]);

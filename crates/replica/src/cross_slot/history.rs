@@ -15,18 +15,18 @@ const EXAMPLE_CHARS_MAX: usize = 256;
 /// An example shows this many bytes of a key or a user name.
 const SHOWN_BYTES_MAX: usize = 48;
 
-/// One kind of request that shards would refuse.
+/// One kind of cross-slot request, which a sharded cluster would reject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrossSlotKind {
-    /// A command, `MULTI`, `script` and a SHA1, or `function` and a name.
+    /// A command name, `MULTI`, `script` followed by a SHA1, or `function` followed by a name.
     pub name: String,
-    /// When it was last seen, in Unix milliseconds.
+    /// When a request of this kind was last seen, in Unix milliseconds.
     pub last_ms: u64,
     /// The keys and the client of a recent request. Empty if neither is known.
     pub example: String,
 }
 
-/// The most recently seen kinds.
+/// The most recently seen kinds of cross-slot requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CrossSlotHistory(Vec<CrossSlotKind>);
 
@@ -104,7 +104,8 @@ impl CrossSlotHistory {
         });
     }
 
-    /// The history of a member of version 0.4.0, which reports only names and one time.
+    /// Builds the history of a member that runs version 0.4.0, which reports only names and one
+    /// time.
     pub fn from_summary(summary: &CrossSlot) -> Self {
         let mut history = Self::default();
         summary.names.iter().for_each(|name| history.record(name, summary.last_ms, String::new));

@@ -14,14 +14,14 @@ use crate::replica::Replica;
 
 /// The most bytes of entries read for one excerpt, unless its first entry alone is larger.
 const READ_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// What is shown of an entry.
+/// Limits on the commands shown per entry, the arguments per command, and the bytes per argument.
 const COMMANDS_MAX: usize = 16;
 const ARGUMENTS_MAX: usize = 16;
 const ARGUMENT_BYTES_MAX: usize = 128;
 
 impl Replica {
-    /// Gives up to `limit` entries below the index `before` to `done`, on another thread. Those
-    /// that are not on the disk yet are left out.
+    /// Calls `done` on a worker thread with the newest entries below the index `before`, at most
+    /// `limit` of them. Entries that are not on disk yet are omitted.
     pub fn list_log(
         &self,
         before: u64,

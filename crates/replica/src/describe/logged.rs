@@ -11,27 +11,27 @@ use crate::entry::{EntryError, Part, Parts};
 use crate::members::Note;
 use crate::split::Step;
 
-/// What a command was a part of.
+/// The kind of request that a logged command was a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Within {
-    /// Nothing.
+    /// A standalone command.
     Nothing,
-    /// MULTI and EXEC.
+    /// A transaction between MULTI and EXEC.
     Transaction,
-    /// A script or a function, or something else that is logged as the writes that it has made.
+    /// A script, a function, or another request that is logged as the writes that it has made.
     Script,
 }
 
-/// A write in an entry. Whether it has changed anything is known only to the state.
+/// A write command in a log entry. The entry does not show whether the write changed anything.
 #[derive(Clone, Copy, Debug)]
 pub struct Logged<'a> {
-    /// Its database.
+    /// The database in which the command runs.
     pub db: u8,
-    /// Its row of the table.
+    /// The command's definition in the command table.
     pub spec: &'static Spec,
-    /// Its words, which may be secret.
+    /// The command's name and arguments, which may contain secrets.
     pub args: Args<'a>,
-    /// What it was a part of.
+    /// The kind of request that contained the command.
     pub within: Within,
     /// The scope that the router gave the request, or `None` in an unsharded cluster.
     pub scope: Option<Scope>,
@@ -45,7 +45,7 @@ impl Logged<'_> {
     }
 }
 
-/// True for a change of members.
+/// True if `entry` is a Raft configuration change.
 pub fn is_change(entry: &LogEntry) -> bool {
     Group::is_change(entry.kind)
 }
@@ -55,13 +55,13 @@ fn step_of(entry: &LogEntry) -> Option<Step> {
     if let Ok(Note::OfSplit(step)) = Note::decode(change.context) { Some(step) } else { None }
 }
 
-/// True for FORK, the first entry of a shard that a split has made.
+/// True if `entry` is FORK, the first entry of a shard that a split has created.
 pub fn is_fork(entry: &LogEntry) -> bool {
     step_of(entry) == Some(Step::Fork)
 }
 
-/// The timestamp of `entry`. Of those without commands, which leave the state's as it is, only
-/// SPLIT has one.
+/// Returns the timestamp of `entry`. Entries without commands do not change the state's timestamp,
+/// and have none of their own, except for SPLIT.
 pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
     if let Some(Step::Split { at_ms, .. }) = step_of(entry) {
         return Some(at_ms);
@@ -70,10 +70,10 @@ pub fn timestamp_ms(entry: &LogEntry) -> Option<u64> {
     (!is_change(entry)).then_some(timestamp_ms)
 }
 
-/// Gives the writes of `entry` to `take`, in order.
+/// Calls `take` for each write in `entry`, in order.
 ///
 /// # Errors
-/// It is malformed, or of a later version.
+/// The entry is malformed, or was written by a later version.
 pub fn each_write(entry: &LogEntry, take: &mut dyn FnMut(Logged<'_>)) -> Result<(), EntryError> {
     if is_change(entry) || entry.data.is_empty() {
         return Ok(());
@@ -99,8 +99,8 @@ pub fn each_write(entry: &LogEntry, take: &mut dyn FnMut(Logged<'_>)) -> Result<
     Ok(())
 }
 
-/// True for an entry that an idle cluster makes, too: it has no write of a client, and changes no
-/// members.
+/// True for an entry that even an idle cluster produces: one with no client write and no membership
+/// change.
 pub fn is_upkeep(entry: &LogEntry) -> bool {
     let mut is_upkeep = !is_change(entry);
     each_write(entry, &mut |write| is_upkeep &= write.spec.is_upkeep()).is_ok() && is_upkeep

@@ -11,7 +11,7 @@ use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Mono};
 
-/// Older reports do not count.
+/// A member's digest report is ignored once it is this old.
 pub const FRESH: Duration = Duration::from_secs(5);
 
 pub(super) const DISPUTED: &str = "this node's state differs from another member's at the same \
@@ -19,10 +19,10 @@ pub(super) const DISPUTED: &str = "this node's state differs from another member
     agrees with its state; if that is impossible, remove the member that you trust less \
     (`quorate member remove NAME`)";
 
-/// The file of the verdict.
+/// The name of the file that stores the verdict.
 const FILE: &str = "differs";
 
-/// The verdict on a state, saved for the next start.
+/// The finding that this node's state has diverged, which is saved for the next startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// A majority of the voters agrees on a different state.
@@ -34,7 +34,8 @@ pub enum Verdict {
 impl Verdict {
     const ALL: [(&str, Self); 2] = [("outvoted", Self::Outvoted), ("disputed", Self::Disputed)];
 
-    /// The verdict in `dir`. An unreadable one counts as a dispute, which discards no data.
+    /// Reads the verdict saved in `dir`. Unknown content counts as `Disputed`, which discards no
+    /// data.
     pub fn noted(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
         let file = dir.join(FILE);
         if !disk.exists(&file)? {
@@ -45,17 +46,17 @@ impl Verdict {
         Ok(Some(known.map_or(Self::Disputed, |(_, verdict)| *verdict)))
     }
 
-    /// Notes this in `dir`.
+    /// Saves this verdict in `dir`.
     ///
     /// # Errors
-    /// The device failed.
+    /// The file could not be written.
     pub fn note(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let word =
             Self::ALL.iter().find(|(_, verdict)| *verdict == self).map_or("", |(word, _)| word);
         replace_file(disk, &dir.join(FILE), format!("{word}\n").as_bytes())
     }
 
-    /// Removes the verdict: its state has been replaced, or is right.
+    /// Removes the saved verdict, after the node's state has been replaced or found to be correct.
     pub fn forget(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let file = dir.join(FILE);
         if disk.exists(&file)? {
@@ -70,16 +71,17 @@ impl Verdict {
 #[derive(Debug, Default)]
 pub(super) struct StateReport {
     pub(super) at: Mono,
-    /// Its most recent digests, each with its index.
+    /// The member's most recent state digests, each with its log index.
     pub(super) digests: VecDeque<(Index, u64)>,
-    /// Whether its digest was ours, at the last index both knew.
+    /// Whether the member's digest matched this node's, at the last index for which both had one.
     pub(super) agrees: Option<bool>,
-    /// Its hash over all records, and at which index: see the scrub.
+    /// The log index of the member's last scrub, and the hash that it computed over all records.
     pub(super) content: Option<(Index, u64)>,
 }
 
 impl StateReport {
-    /// Whether its state equals ours, given our content hash and its index.
+    /// Returns whether the member's state equals this node's, or `None` if that is unknown. `ours`
+    /// is the index and content hash of this node's last scrub.
     pub(super) fn verdict(&self, ours: Option<(Index, u64)>) -> Option<bool> {
         let same = match (self.content, ours) {
             (Some((at, theirs)), Some((index, ours))) if at == index => Some(theirs == ours),
@@ -92,15 +94,15 @@ impl StateReport {
 #[derive(Debug, Default)]
 pub(crate) struct Divergence {
     pub(super) told: BTreeMap<NodeId, StateReport>,
-    /// Since when it is known that a member has another state.
+    /// Since when this node has known that another member's state differs from its own.
     pub(super) since: Option<Mono>,
     /// At least as many voters differ from this node as agree with it, counting the node itself.
     pub(super) is_odd: bool,
-    /// The last run of this node ended in a dispute, which is not settled.
+    /// True if the node started with a saved verdict, and the dispute is not yet settled.
     pub(super) disputed: bool,
-    /// Since when a verdict is on its way to the disk; the node ends when it is there.
+    /// When this node began to save a verdict. The node exits once the verdict is on disk.
     pub(super) noting: Option<Mono>,
-    /// The applied index at our last report.
+    /// The applied index when this node last reported its digests.
     pub(super) told_up_to: Index,
 }
 
@@ -110,7 +112,7 @@ impl Divergence {
         Self { disputed: noted.is_some(), ..Self::default() }
     }
 
-    /// Why this node's state can't be shown to anybody at the moment.
+    /// Returns the reason why this node must not serve its state at the moment, if there is one.
     pub(crate) fn trouble(&self) -> Option<&'static str> {
         (self.disputed || self.is_odd).then_some(DISPUTED)
     }
@@ -120,7 +122,7 @@ impl Divergence {
         self.trouble().map(Error::not_applied)
     }
 
-    /// For each other voter with a recent report: whether its state equals ours.
+    /// Returns, for each other voter with a recent report, whether its state equals this node's.
     pub(super) fn verdicts(
         &self,
         own: NodeId,

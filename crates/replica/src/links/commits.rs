@@ -7,19 +7,19 @@ use std::time::Duration;
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
-/// For how long a member is told each commit after it has asked for that. It asks again after half
-/// of this time.
+/// How long a member's subscription to commit notifications lasts. The member renews the
+/// subscription after half of this time.
 const WATCHING_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
-    /// Members with a client that waits for the entry at this index.
+    /// The members to notify when the given index commits, because a client there waits for it.
     owed: BTreeMap<NodeId, Index>,
-    /// Members with clients that wait for any change: since when, and the last commit told.
+    /// The members subscribed to all commits, with the last renewal time and last index announced.
     watching: BTreeMap<NodeId, (Mono, Index)>,
-    /// Which leader this node has last asked for all commits, and when.
+    /// The leader with which this node last subscribed to all commits, and when.
     asked: Option<(NodeId, Mono)>,
-    /// The last commit index that the leader has announced since this node began to ask.
+    /// The last commit index that the leader has announced since this node subscribed.
     announced: Option<Index>,
 }
 
@@ -41,7 +41,7 @@ impl Commits {
         self.owed.contains_key(&node)
     }
 
-    /// True while clients of this node wait for any change.
+    /// True while this node is subscribed to the leader's commit notifications.
     pub(crate) fn is_asking(&self) -> bool {
         self.asked.is_some()
     }
@@ -54,7 +54,7 @@ impl Commits {
         self.announced = self.announced.max(Some(index));
     }
 
-    /// `node` has asked for all commits.
+    /// Starts or renews the subscription of `node` to all commits.
     pub(crate) fn add_watching(&mut self, node: NodeId, now: Mono) {
         self.watching.entry(node).or_default().0 = now;
     }
@@ -64,7 +64,8 @@ impl Commits {
         self.asked.take_if(|(_, at)| now.since(*at) >= WATCHING_TIME);
     }
 
-    /// True if it is time to ask `leader` for all commits.
+    /// Returns true, and records the time, if the subscription with `leader` must be sent or
+    /// renewed.
     pub(crate) fn asks_again(&mut self, leader: NodeId, now: Mono) -> bool {
         let holds =
             |(asked, at): (NodeId, Mono)| asked == leader && now.since(at) < WATCHING_TIME / 2;
@@ -78,8 +79,8 @@ impl Commits {
         is_due
     }
 
-    /// Takes the members that must be told of a commit now. `reach` gives the commit index that a
-    /// member would have once it is told.
+    /// Returns the members to notify of a commit now, and marks them as notified. `reach` returns
+    /// the commit index that a member would have after the notification.
     pub(super) fn take_due(&mut self, reach: impl Fn(NodeId) -> Index) -> Vec<NodeId> {
         let owed = self.owed.extract_if(.., |node, index| *index <= reach(*node));
         let mut due: Vec<_> = owed.map(|(node, _)| node).collect();

@@ -5,10 +5,10 @@ use std::time::Duration;
 use quorate_api::MemberPolicy;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
-/// The cluster format from which there are zones and policies.
+/// The first cluster format that supports zones and member policies.
 pub const POLICY_FORMAT: u64 = 4;
 
-/// Appends a policy, or that there is none.
+/// Appends the encoding of an optional member policy to `out`.
 pub fn put_policy(out: &mut Vec<u8>, policy: Option<&MemberPolicy>) {
     out.push(u8::from(policy.is_some()));
     let Some(policy) = policy else { return };

@@ -10,40 +10,40 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::profile::{Profile, first_cold_class};
 
-/// A root without Redis keys may grow by the free memory divided by this.
+/// A root group without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
-/// The others keep an equal part divided by this free for a shard, so that it can grow while they
-/// evict.
+/// Each shard gets headroom of an equal share of the node's memory divided by this, so that the
+/// shard can grow while the other shards evict.
 const GROWTH_PART: u64 = 32;
-/// They also keep this fraction of its data free. A round of eviction goes less far below the
-/// limit, so the parts of a full cache stand still.
+/// Each shard also gets headroom of its size divided by this. A round of eviction ends closer to
+/// the limit than that, so the shares of a full cache stay stable.
 const SLACK_PART: u64 = 64;
-/// Limits change in steps of an equal part divided by this, because each change is reported.
+/// Limits change in steps of an equal share divided by this, because each change is reported.
 const STEPS: u64 = 64;
 
-/// What a member holds.
+/// The memory usage of one replica.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Holding {
-    /// With foreign keys, and with a snapshot that arrives.
+    /// The memory in use, including keys that the shard no longer owns and an incoming snapshot.
     pub(super) used_bytes: u64,
-    /// What eviction can't free of its own keys.
+    /// The memory of the replica's own keys that eviction can't free.
     pub(super) kept_bytes: u64,
-    /// False for a root that has no key to evict.
+    /// False for a root group that has no key to evict.
     pub(super) evicts: bool,
     /// True if the member has keys to evict.
     pub(super) can_evict: bool,
-    /// It has no leader.
+    /// True if the replica has had no leader for a while.
     pub(super) is_cut_off: bool,
 }
 
-/// What a member asks of its machine, in bytes.
+/// The memory that a replica requests from its node, in bytes.
 #[derive(Debug, Default)]
 struct Claim {
-    /// What it can't give up.
+    /// The memory that the replica can't free.
     kept: u64,
-    /// What it gets however full the machine is: that, and room to grow.
+    /// The share that the replica gets even on a full node: `kept` plus headroom.
     least: u64,
-    /// What it gets if there is room: all that it holds, and room to grow.
+    /// The share that the replica gets if the node has enough memory: its usage plus headroom.
     most: u64,
     profile: Option<Profile>,
     can_evict: bool,
@@ -60,7 +60,7 @@ impl Claim {
 }
 
 impl Holding {
-    /// What it asks of a machine that has `limit` for so many `members`.
+    /// Computes this replica's claim on a node that has `limit` bytes for `members` replicas.
     fn claim(self, limit: u64, members: u64) -> Claim {
         let Self { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } = self;
         let (least, most) = if evicts {
@@ -73,7 +73,7 @@ impl Holding {
     }
 }
 
-/// The claims of all members of a process. A clone is the same table.
+/// The claims of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims(Arc<Mutex<BTreeMap<u64, Claim>>>);
 
@@ -97,22 +97,24 @@ impl Claims {
     }
 }
 
-/// One member's row in the table, until it is dropped.
+/// One replica's row in the table of claims. Dropping it removes the row.
 #[derive(Debug)]
 pub(super) struct Part {
     claims: Claims,
     number: u64,
     own: Holding,
-    /// True if it makes room for members that have no leader.
+    /// True if this replica's share leaves memory for the claims of replicas that have no leader.
     pub(super) heeds_cut_off: bool,
-    /// How cold the member's data is. `None` without eviction, and while the node has much room.
+    /// How cold the replica's data is. `None` without eviction, and while the node has much free
+    /// memory.
     pub(super) profile: Option<Profile>,
-    /// True for the learner of a split.
+    /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
 }
 
 impl Part {
-    /// Notes what it holds. The others make room for that only if it `counts`.
+    /// Records this replica's memory usage. Other replicas leave memory for it only if `counts` is
+    /// true.
     pub(super) fn tell(&mut self, holding: Holding, counts: bool, limit: u64, members: u64) {
         self.own = holding;
         let claim = if counts { self.claim(limit, members) } else { Claim::default() };
@@ -134,7 +136,8 @@ impl Part {
         all.iter().any(|(it, claim)| *it != self.number && claim.can_evict && !claim.is_cut_off)
     }
 
-    /// The most that its data may take, once the others have evicted what they must.
+    /// Returns the memory limit for this replica's data once the other replicas have finished
+    /// evicting.
     pub(super) fn bytes(&self, limit: u64, members: u64) -> u64 {
         if limit == u64::MAX {
             return limit;
@@ -146,8 +149,9 @@ impl Part {
             others.filter(|claim| self.heeds_cut_off || !claim.is_cut_off)
         };
         let cold_class = cold_class(&Vec::from_iter(others().chain([&own])), limit);
-        // A member without cold data may displace all cold data of the others. Its part must
-        // include that memory in advance, or a leader that outruns the reports evicts warm keys.
+        // A replica without cold data may displace all cold data of the other replicas. Its share
+        // must include that memory in advance, or a leader that outruns the reports evicts warm
+        // keys.
         let is_warm = own.profile.as_ref().zip(cold_class).is_some_and(|(profile, class)| {
             profile.bytes_from(class) <= limit / members / GROWTH_PART
         });
@@ -159,7 +163,7 @@ impl Part {
             let taken = ranges.iter().map(|(floor, most)| size.min(*most).max(*floor));
             taken.fold(size, u64::saturating_add) <= limit
         };
-        // A bisection for the largest common size, in steps.
+        // Binary search for the largest common shard size that fits, as a multiple of `step`.
         let (mut low, mut high) = (0, if self.own.evicts { limit / step } else { 0 });
         while low < high {
             let middle = high - (high - low) / 2;
@@ -181,10 +185,10 @@ fn cold_class(claims: &[&Claim], limit: u64) -> Option<usize> {
     Some(if claims.iter().any(|claim| claim.is_forking) { 0 } else { class })
 }
 
-/// The most that a leader may fill now, if that was `before`, it holds `held`, and its fullest
-/// machine has `room` for it. It can write faster than the others evict, so it grows only into
-/// memory that is free. But it gives nothing up for them: each shard would evict as much as all
-/// must.
+/// Returns the size up to which a leader may fill its shard now. `before` is the previous limit,
+/// `held` is the shard's size, and `room` is the size that fits on its fullest node. A leader can
+/// write faster than other shards evict, so it grows only into free memory. However, it does not
+/// shrink to make up for them, or each shard would evict the whole node's excess.
 pub(super) fn granted(before: u64, held: u64, room: u64, limit: u64, members: u64) -> u64 {
     let granted = before.min(with_room_to_grow(held, limit, members)).max(room);
     (granted - granted % step(limit, members)).max(1)

@@ -9,7 +9,7 @@ use super::Level;
 use crate::local::{Local, reserve};
 
 impl Local {
-    /// Takes this shard's part of `quotas`, according to the slots that the shard owns now.
+    /// Computes and stores this shard's part of `quotas`, from the slots that the shard owns now.
     pub(crate) fn take_quotas(&mut self, quotas: &Quotas) {
         let owner = self.machine.catalog().ownership();
         let part = owner.and_then(|it| Some(part_of_shard(*quotas.get(&it.namespace)?, &it.slots)));

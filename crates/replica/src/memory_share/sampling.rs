@@ -81,7 +81,8 @@ impl Local {
         });
     }
 
-    /// Stores the result of a sample. The neighbours see it after the next entry or tick.
+    /// Stores the result of a sample. The node's other replicas see it after the next entry or
+    /// tick.
     pub(crate) fn coldness_sampled(&mut self, profile: Profile) {
         let now = self.now();
         if let Some(share) = &mut self.memory_share {

@@ -12,7 +12,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1000 * MIB;
 
-/// So many MiB under a `volatile` policy.
+/// Describes `held` MiB of data under a `volatile` eviction policy.
 fn data(held: u64, can_evict: bool) -> Data {
     Data { used_bytes: held * MIB, own_bytes: held * MIB, can_evict, spares_keys: true }
 }
@@ -111,7 +111,7 @@ fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machi
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
     leader.hear([MemoryPressure { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
     assert_eq!(leader.take_limit(true, true) / MIB, 109);
-    // It gives up nothing of what the shard takes there, although its own size says less.
+    // The leader keeps the memory that the shard uses on other nodes, although its copy is smaller.
     (leader.granted_bytes, leader.told_bytes) = (Some(LIMIT), Some(300 * MIB));
     assert_eq!(leader.take_limit(true, true) / MIB, 312);
 }
@@ -189,7 +189,7 @@ impl Shard {
         self.lasting + self.cached
     }
 
-    /// What it does after each entry and at each tick.
+    /// Updates the shard's limit, as a replica does after each entry and on each tick.
     fn look(&mut self) {
         let (used_bytes, own_bytes) = (self.held(), self.held());
         self.share.resize_profile(|| Some(own_bytes));

@@ -14,14 +14,14 @@ use crate::session::Waiter;
 
 /// What this node can decide about reads without asking other members.
 impl Local {
-    /// True when a read may be executed at once, without asking anybody.
+    /// Returns true if a read may be executed immediately, without contacting another member.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
         let (Some(group), true) = (&self.group, self.availability.stopped.is_none()) else {
             return Err(self.no_leader());
         };
         match consistency {
-            // Without a state, wait as a linearizable read does: "no such key" would be wrong, not
-            // just stale.
+            // A node that has not received any state yet waits as for a linearizable read: "no such
+            // key" would be wrong, not just stale.
             Consistency::Stale { .. } if !self.has_state() => Ok(false),
             Consistency::Stale { max_staleness: None } => Ok(true),
             Consistency::Stale { max_staleness: Some(max) } => {
@@ -43,8 +43,9 @@ impl Local {
         }
     }
 
-    /// True when this node leads and has applied all committed entries. Less is not enough: a
-    /// follower may have answered its client before our own disk was ready.
+    /// True when this node is the leader and has applied all committed entries. All are required,
+    /// because a follower may have replied to its client before the leader's own disk write
+    /// finished.
     pub(crate) fn is_current(&self) -> bool {
         let committed = self.group.as_ref().map(Group::commit);
         self.is_leading() && (committed == Some(self.machine.applied()) || self.is_first_to_apply())
@@ -59,7 +60,8 @@ impl Local {
             && self.group.as_ref().is_some_and(|group| group.configuration() == alone)
     }
 
-    /// True while this node knows, without asking, that nobody else leads.
+    /// True while this node is the only voter or holds the lease, so that no other node can be
+    /// leader.
     pub(super) fn may_lead_reads(&self) -> bool {
         // Others may have elected a leader while this machine slept.
         let now = || self.boottime();
@@ -68,7 +70,8 @@ impl Local {
 }
 
 impl Reads {
-    /// Takes a read. If no other member must be asked, it runs at the end of this turn.
+    /// Accepts a read. If it needs no other member, it runs at the end of this event loop
+    /// iteration.
     pub(crate) fn take_in(
         &mut self,
         on: &mut Local,
@@ -102,7 +105,8 @@ impl Reads {
         }
     }
 
-    /// Starts a round, or asks the leader, for the reads that have gathered.
+    /// Obtains a read index for the queued reads: a leader starts a heartbeat round, and a follower
+    /// sends a request to the leader. Returns true if it did either.
     pub(crate) fn ask(&mut self, on: &mut Local) -> bool {
         if !on.is_elected() {
             return self.ask_leader(on);
@@ -132,7 +136,8 @@ impl Reads {
         let progress = group.progress();
         let askers = std::mem::take(&mut self.askers);
         for asker in &askers {
-            // The round's own heartbeat tells the commit index to those who have the entry by now.
+            // The round's heartbeat carries the commit index to members that already have that
+            // entry. Other members need a separate notification later.
             let behind = progress.iter().any(|p| p.node == asker.node && p.matched < commit);
             if behind {
                 on.links.owe_commit(asker.node, commit);
@@ -144,7 +149,7 @@ impl Reads {
         true
     }
 
-    /// A quorum has confirmed round `number`. Rounds end in the order in which they began.
+    /// Handles a quorum's confirmation of heartbeat round `number`. Rounds complete in order.
     pub(crate) fn round_over(&mut self, on: &mut Local, number: u64, index: Index) {
         let Some(at) = self.confirming.iter().position(|round| round.number == number) else {
             return;
@@ -166,7 +171,8 @@ impl Reads {
             return false;
         };
         let (number, is_strict) = (self.next_question(), self.strict);
-        // The answer may serve earlier questions too, so allow a lease only if they all do.
+        // The response may also serve earlier requests, so allow a lease only if they all allow
+        // one.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
         let ask = Frame::ReadAsk { number, lease, term: group.term() };
         if !on.send_frame(leader, LinkKind::Control, &ask) {
@@ -177,9 +183,10 @@ impl Reads {
         true
     }
 
-    /// A member asks for a read index, and promises that it has voted in no term after `term`.
+    /// Handles a member's read index request. The member promises that it has voted in no term
+    /// after `term`.
     pub(crate) fn read_asked(&mut self, on: &mut Local, asker: Asker, lease: bool, term: Term) {
-        // This node does not lead. The member asks again when it knows the leader.
+        // Only the leader responds. The member repeats its request when it knows the leader.
         let Some(group) = on.group().filter(|_| on.is_elected()) else { return };
         let index = if on.is_leading() && group.is_confirmed_by(asker.node, term) {
             group.commit()
@@ -191,14 +198,15 @@ impl Reads {
         };
         let now_ms = on.now_ms();
         answer(on, asker, index, now_ms);
-        // A member of an earlier version does not learn the commit index from the answer.
+        // A member that runs an older version does not learn the commit index from the response.
         if term == Term(0) {
             on.links.owe_commit(asker.node, index);
         }
     }
 
-    /// The leader has answered. That serves the earlier questions, too: their reads had begun when
-    /// this one was sent. A leader that needs a round answers only the latest question of a member.
+    /// Handles the leader's read index response. The index also serves all earlier requests,
+    /// because their reads had begun when this request was sent. A leader that needs a heartbeat
+    /// round responds only to a member's latest request.
     pub(crate) fn read_answered(
         &mut self,
         on: &Local,
@@ -218,8 +226,8 @@ impl Reads {
         }
     }
 
-    /// If a question was lost, it is asked again. So are the later ones, which must not overtake
-    /// it.
+    /// Requeues the reads of all pending read index requests if one request may have been lost. The
+    /// later requests are repeated too, because their reads must not overtake the lost one's.
     pub(crate) fn repeat_question(&mut self, on: &Local) {
         let (now, leader) = (on.now(), on.leader());
         let limit = on.settings.pace.election_timeout();
@@ -231,7 +239,8 @@ impl Reads {
         }
     }
 
-    /// Drops the rounds when leadership is lost. Their reads go back to be asked for again.
+    /// Drops the heartbeat rounds when leadership is lost, and requeues their reads for a new
+    /// index.
     pub(crate) fn drop_rounds(&mut self) {
         self.askers.clear();
         while let Some(round) = self.confirming.pop_back() {
@@ -242,7 +251,7 @@ impl Reads {
 
 /// Tells `asker` its read index, which this node has committed.
 fn answer(on: &Local, Asker { node, number }: Asker, index: Index, now_ms: u64) {
-    // A leader may step down before it takes the result of its last round.
+    // A leader may step down before it processes the result of its last heartbeat round.
     let term = if on.is_elected() { on.term() } else { Term(0) };
     on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });
 }

@@ -36,7 +36,7 @@ use crate::scripts::reads::{ReadState, ScriptRead};
 use crate::session::{Stopwatch, WEIGHED_BYTES_MIN, Waiter, bytes_of};
 use crate::write::placed::PlacedView;
 
-/// Reads that one job answers.
+/// The most reads in one worker thread job.
 const READS_MAX: usize = 32;
 /// Once a job's answers exceed this size, it answers only short reads, because all its answers stay
 /// in memory until it ends.
@@ -45,25 +45,26 @@ const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A view that several reads use, one after the other.
 type SharedView = Arc<Mutex<Frozen>>;
 
-/// Where reads run.
+/// Selects the worker thread and the budget for a job.
 enum Route {
     Short(Deferral),
     Long,
     Scripts(Box<ScriptRead>),
 }
 
-/// A read that has come back from a lane.
+/// The result of one read on a worker thread.
 struct Done {
-    /// `None` if it was deferred again.
+    /// `None` if the read was deferred again, for example because it exceeded its budget.
     outcome: Option<Read>,
-    /// The memory of its answer. It is computed on the lane, because that takes long for large
-    /// answers.
+    /// The memory size of the reply. The worker thread computes it, because that takes long for
+    /// large replies.
     weight: usize,
-    /// Counts a large answer until the event loop has received it.
+    /// Charges a large reply to its session's memory account until the event loop receives the
+    /// reply.
     charge: Option<Charge>,
-    /// The offset at which its part ends.
+    /// The offset at which this read's encoding ends in its batch.
     end: usize,
-    /// How long it has run, if that is long.
+    /// The read's execution time, if it was long enough to be recorded.
     took: Option<Duration>,
 }
 
@@ -75,14 +76,14 @@ pub(crate) struct Answered {
     fetched: FetchedRecords,
 }
 
-/// The reads of one job.
+/// A job that has been submitted to a worker thread, with its reads.
 struct Running {
     batch: ReadBatch,
     now_ms: u64,
     patience: Duration,
-    /// Stops its scripts, if it has any.
+    /// Setting this flag stops the job's scripts. `None` if the job has no scripts.
     killed: Option<Arc<AtomicBool>>,
-    /// Stops the reads at their next record.
+    /// Setting this flag stops the job's reads at their next record.
     cancelled: Arc<AtomicBool>,
 }
 
@@ -98,7 +99,7 @@ impl Running {
     }
 }
 
-/// A long read that waits for its turn.
+/// A long read that is queued for the `long-reads` thread.
 struct Queued {
     batch: ReadBatch,
     now_ms: u64,
@@ -113,17 +114,17 @@ pub(crate) struct DeferredReads {
     running: BTreeMap<u64, Running>,
     last_number: u64,
     queued: VecDeque<Queued>,
-    /// The job that is on the lane of long reads.
+    /// The number of the job that is running on the `long-reads` thread.
     long: Option<u64>,
     /// How many reads have had to wait for the disk.
     pub(crate) cold: u64,
-    /// Reads with scripts that have gone to their lane.
+    /// How many reads with scripts have been sent to the `script-reads` thread.
     pub(crate) with_scripts: u64,
 }
 
 impl DeferredReads {
-    /// Defers a read; `scripts` is set if it has any. [`DeferredReads::start_gathered`] must follow
-    /// before the state changes.
+    /// Defers a read to a worker thread. `scripts` is set if the read runs scripts. The caller must
+    /// call [`DeferredReads::start_gathered`] before the state changes.
     pub(super) fn defer(
         &mut self,
         on: &Local,
@@ -141,7 +142,8 @@ impl DeferredReads {
             return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
-        // One read that waits for a stuck disk holds up the whole job, so the job counts as cold.
+        // One read that waits for a stalled disk delays the whole job, so mark the job as
+        // disk-bound.
         if cause == Deferral::NotInMemory {
             *of_batch = cause;
         }
@@ -151,7 +153,8 @@ impl DeferredReads {
         }
     }
 
-    /// Answers a wide read that was placed between writes, from the view of its place.
+    /// Starts a job for a potentially large read that was pipelined between writes. The read uses
+    /// the view that was taken at its position among those writes.
     pub(crate) fn start_placed(&mut self, on: &Local, waiter: Waiter, placed: PlacedView) {
         let PlacedView { mut view, part } = placed;
         if planted::is(Planted::ViewTakenLate) {
@@ -171,7 +174,7 @@ impl DeferredReads {
         }
     }
 
-    /// Starts the next long read whose client has taken its earlier answers, if none is running.
+    /// Starts the next long read whose client has consumed its earlier replies, if none is running.
     pub(crate) fn start_long(&mut self, on: &Local) {
         let is_ready = |read: &Queued| !read.batch.waiters.iter().any(Waiter::is_behind);
         while self.long.is_none()
@@ -187,7 +190,7 @@ impl DeferredReads {
         }
     }
 
-    /// Starts a job on `view`, or on the present state.
+    /// Starts a job on `view`, or on a new view of the current state if `view` is `None`.
     fn start(
         &mut self,
         on: &Local,
@@ -207,7 +210,7 @@ impl DeferredReads {
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
             }
         };
-        // Only a disk can be stuck, so only cold reads get the short timeout. Other reads make
+        // Only a disk can stall, so only reads from disk get the short timeout. Other reads make
         // progress, however long they take.
         let is_cold = matches!(route, Route::Short(Deferral::NotInMemory));
         let patience = if is_cold { on.settings.patience } else { on.wait_max() };
@@ -223,7 +226,7 @@ impl DeferredReads {
         });
     }
 
-    /// On each tick: fails overdue reads, and continues for clients that have taken their answers.
+    /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut Local) {
         let now = on.now();
         let is_late = |_: &u64, job: &mut Running| now.since(job.batch.since) > job.patience;
@@ -245,12 +248,13 @@ impl DeferredReads {
         self.start_long(on);
     }
 
-    /// Stops all scripts; false if there are none.
+    /// Stops the scripts of all running jobs. Returns false if there are none.
     pub(crate) fn kill_scripts(&self) -> bool {
         self.running.values().filter(|job| job.kill()).count() > 0
     }
 
-    /// Takes all reads, when the node stops. The process can't exit while scripts run.
+    /// Cancels all jobs and returns their reads when the node stops. The process can't exit while
+    /// scripts run.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = ReadBatch> {
         self.running.values().for_each(Running::cancel);
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
@@ -260,12 +264,12 @@ impl DeferredReads {
 }
 
 impl Reads {
-    /// The job `number` has ended.
+    /// Handles the result of job `number`: replies to its reads, or queues them to run again.
     pub(crate) fn came_back(&mut self, on: &mut Local, number: u64, answered: Answered) {
         let Answered { reads, view, fetched } = answered;
         on.machine.keyspace_mut().admit(fetched);
         self.deferred.long.take_if(|long| *long == number);
-        // Clients that timed out have their answer already.
+        // If the job has timed out, its clients have already received an error.
         let Some(Running { batch, now_ms, .. }) = self.deferred.running.remove(&number) else {
             on.free(Box::new((reads, view)));
             return self.deferred.start_long(on);
@@ -317,7 +321,7 @@ fn takes_too_long() -> Error {
     Error::not_applied("this read takes too long; ask for less data per request")
 }
 
-/// On a lane: answers the reads in `bytes`, as far as `budget` and their `accounts` allow.
+/// Executes the reads in `bytes` on a worker thread, within `budget` and their memory `accounts`.
 fn answer(
     view: SharedView,
     mut route: Route,
@@ -333,8 +337,8 @@ fn answer(
     let mut accounts = accounts.into_iter();
     // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
-        // Past the limit, use a small budget: large reads are deferred to another lane, and short
-        // ones are still answered without waiting for them.
+        // Past the limit, use a small budget: large reads are deferred to the `long-reads` thread,
+        // and short reads are still answered without waiting for them.
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if budget.is_cancelled() {

@@ -20,7 +20,7 @@ use crate::replica::Replica;
 use crate::rights;
 use crate::session::Pipeline;
 
-/// The step that is under way.
+/// The current step of a blocking read. `Asking` resolves each `$` to a stream ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Asking,
@@ -29,21 +29,21 @@ enum Stage {
     Waiting,
 }
 
-/// One such read, which its session holds.
+/// A blocking read, which its session owns and polls.
 pub struct Follow {
     read: RepeatedRead,
     number: u64,
     bell: Rc<Bell>,
     stage: Stage,
-    /// Answers to earlier commands of the session, which come first.
+    /// The number of replies to the session's earlier commands that must be delivered first.
     ahead: usize,
-    /// Rings when its time is over.
+    /// The timer for the read's timeout, if it has one.
     alarm: Option<Sleep>,
     /// The first read found nothing, so the client has blocked.
     has_waited: bool,
     /// The wait was cut short, and ends as if it had timed out.
     is_over: bool,
-    /// The rights under which it was checked.
+    /// The version of the permissions against which the read was checked.
     acl_version: AclVersion,
 }
 
@@ -54,7 +54,8 @@ impl std::fmt::Debug for Follow {
 }
 
 impl Follow {
-    /// Takes in a blocking read; `None` for any other call, and for one that is refused.
+    /// Starts a blocking read. Returns `None` if `call` is another kind of command, or exceeds the
+    /// memory limits for blocked commands.
     pub fn begin(replica: &mut Replica, pipeline: &Pipeline, call: &Call<'_>) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
         let keys = read.keys();
@@ -79,7 +80,7 @@ impl Follow {
         Some(Self { read, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
     }
 
-    /// The session's next answer, and whether it is the answer to this read.
+    /// Polls the session's next reply. The flag is true if the reply belongs to this blocking read.
     pub fn poll(
         &mut self,
         replica: &mut Replica,
@@ -105,7 +106,8 @@ impl Follow {
                 Stage::Reading => match ready!(pipeline.poll_answer(cx)) {
                     Ok(reply) if self.read.goes_on(&reply) => {
                         (self.stage, self.has_waited) = (Stage::Waiting, true);
-                        // The connection may need to know that it waits.
+                        // Wake the connection, which may need to notice that its client is now
+                        // blocked.
                         cx.waker().wake_by_ref();
                     }
                     // The key was a stream or missing when the wait began, and may be a stream
@@ -139,8 +141,8 @@ impl Follow {
         }
     }
 
-    /// Repeats the read; `Err` is the answer if that is not allowed. The session's rights may have
-    /// changed since the read was checked.
+    /// Submits the read again. Returns the reply for the client as `Err` if the session's
+    /// permissions have changed since the read was checked.
     fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
         if pipeline.acl_version() != self.acl_version {
             return Err(Err(rights::changed()));
@@ -153,17 +155,17 @@ impl Follow {
         Ok(())
     }
 
-    /// True while it only waits for a change, with no read under way.
+    /// True while the command is waiting for a key change, with no read in progress.
     pub fn is_at_rest(&self) -> bool {
         self.stage == Stage::Waiting
     }
 
-    /// True when it is blocked, also while the read is being repeated.
+    /// True once the client has blocked, including while the read is being repeated.
     pub fn is_waiting(&self) -> bool {
         self.has_waited
     }
 
-    /// For an XREAD that is blocked: the ID after which it waits in each stream.
+    /// For a blocked XREAD, returns the ID after which the command waits in each stream.
     pub fn awaited_ids(&self) -> Option<OwnedArgs> {
         let Call { spec, args, .. } = self.read.call.as_call();
         let streams = spec.key_positions(args).count();
@@ -171,7 +173,7 @@ impl Follow {
         (self.has_waited && streams > 0).then(|| OwnedArgs::new(ids))
     }
 
-    /// Ends it as if its time were over.
+    /// Ends the blocking read as if it had timed out.
     pub fn cut_short(&mut self) {
         self.is_over = true;
         self.bell.ring();

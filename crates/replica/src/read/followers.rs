@@ -8,7 +8,7 @@ use std::task::Waker;
 use quorate_api::buffers::Charge;
 use quorate_keyspace::{Change, DbKey, Keyspace};
 
-/// Wakes a blocked read when a stream has changed, or for another reason to check.
+/// Wakes a blocked read when one of its streams has changed, or its wait may have to end.
 #[derive(Debug, Default)]
 pub(super) struct Bell {
     pub(super) has_rung: Cell<bool>,
@@ -31,11 +31,11 @@ pub(super) struct Follower {
     pub(super) _load: Charge,
 }
 
-/// The reads of this node that follow streams.
+/// This node's blocked stream reads.
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     pub(super) all: BTreeMap<u64, Follower>,
-    /// The blocked reads of each key.
+    /// The numbers of the reads that are blocked on each key.
     places: BTreeMap<DbKey, BTreeSet<u64>>,
     last_number: u64,
 }
@@ -73,7 +73,7 @@ impl Followers {
         if changes.iter().any(Change::concerns_any_key) {
             return self.ring_all();
         }
-        // Each key once: it may have many followers, and many changes.
+        // Deduplicate the keys, because one key may have many blocked reads and many changes.
         let keys = changes.iter().filter_map(Change::record);
         let keys: BTreeSet<_> = keys.filter(|key| self.places.contains_key(*key)).collect();
         let here = keys.into_iter().filter_map(|key| self.places.get(key));

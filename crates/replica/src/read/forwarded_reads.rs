@@ -26,21 +26,21 @@ use crate::read::reads::{ReadBatch, Reads};
 use crate::session::{CommandKind, Pipeline, ReadCost, Turn, Waiter};
 use crate::{entry, failure};
 
-/// The most reads that a member has at the leader at a time. The others wait on the member.
+/// The most forwarded reads that a member has in flight. Further reads wait on the member.
 const PASSED_MAX: usize = 32;
-/// The most reads that a leader holds for one member: one window, and its repetitions.
+/// The most forwarded reads that a leader holds for one member: `PASSED_MAX` plus their retries.
 const TAKEN_MAX: usize = 2 * PASSED_MAX;
-/// Bytes queued for a member above which its further answers wait.
+/// The leader delays replies to a member while more than this many bytes are queued for it.
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The largest answer. The rest of a frame is for its header.
+/// The size limit for an encoded reply. The rest of a frame is reserved for its header.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
-/// One read on its way to the leader.
+/// A read that this node forwards to the leader.
 #[derive(Debug)]
 struct Passed {
     part: Vec<u8>,
     waiter: Waiter,
-    /// When its client asked.
+    /// When the client submitted the read.
     since: Mono,
 }
 
@@ -60,17 +60,17 @@ struct Taken {
     pipeline: Pipeline,
 }
 
-/// The forwarded reads, as a follower and as a leader.
+/// The reads that this node forwards as a follower, or executes for other members as the leader.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
-    /// The reads not sent yet, keyed by their session's queue and their place in it.
+    /// The unsent reads, keyed by the number of their session's queue and their position in it.
     waiting: BTreeMap<(u64, u64), Passed>,
-    /// The highest number of a queue, and the queue whose turn is next.
+    /// The highest queue number assigned so far. `next_queue` is served next, in round-robin order.
     queues: u64,
     next_queue: u64,
     sent: BTreeMap<u64, Sent>,
     taken: Vec<Taken>,
-    /// It was logged that reads are forwarded.
+    /// True if the warning that reads are being forwarded has been logged.
     told: bool,
 }
 
@@ -79,7 +79,7 @@ impl ForwardedReads {
     pub(super) fn on_tick(&mut self, on: &mut Local) {
         self.told &= on.lacks_space();
         let (now, leader) = (on.now(), on.leader());
-        // Long enough for a large answer, short enough for two more attempts.
+        // This timeout is long enough for a large reply, and leaves time for two more attempts.
         let limit = on.settings.patience / 3;
         self.take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
         let Some(limit) = now.0.checked_sub(on.patience()) else { return };
@@ -106,14 +106,14 @@ impl ForwardedReads {
         self.waiting.insert(place, passed);
     }
 
-    /// Takes a read whose session waits for no earlier answer. Sessions take turns.
+    /// Removes a read whose session awaits no earlier reply. Sessions are served round-robin.
     fn take_next(&mut self) -> Option<Passed> {
         let place = self.first_ready(self.next_queue).or_else(|| self.first_ready(0))?;
         self.next_queue = place.0 + 1;
         self.waiting.remove(&place)
     }
 
-    /// Looks at the first read of each queue from `queue` on, because no later one can be ready.
+    /// Finds the first ready read, starting at `queue`. Only the head of each queue can be ready.
     fn first_ready(&self, mut queue: u64) -> Option<(u64, u64)> {
         loop {
             let (place, first) = self.waiting.range((queue, 0)..).next()?;
@@ -124,7 +124,7 @@ impl ForwardedReads {
         }
     }
 
-    /// Takes all that wait, those of a session in their order.
+    /// Removes and returns all unsent reads, preserving the order within each session.
     fn take_waiting(&mut self) -> ReadBatch {
         let mut batch = ReadBatch::default();
         for Passed { part, waiter, since } in std::mem::take(&mut self.waiting).into_values() {
@@ -134,7 +134,7 @@ impl ForwardedReads {
         batch
     }
 
-    /// Queues the sent reads for which `lost` holds again, because they will get no answer.
+    /// Requeues the sent reads for which `lost` returns true, because they will get no reply.
     fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
         for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
             self.queue(sent.passed);
@@ -150,8 +150,8 @@ impl ForwardedReads {
 }
 
 impl Reads {
-    /// Sends reads that would wait in vain to the leader, and answers those that members have
-    /// passed here.
+    /// Forwards the reads that this node can't complete to the leader, and replies to the reads
+    /// that other members have forwarded to this node. Returns true if there was any work.
     pub(crate) fn pass(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
         self.pass_unreachable(on);
         let mut any = self.send_passed(on);
@@ -159,7 +159,7 @@ impl Reads {
         any
     }
 
-    /// Finds the reads that wait for entries which this node can't store.
+    /// Queues for forwarding the reads that wait for entries which this node can't store.
     fn pass_unreachable(&mut self, on: &Local) {
         if self.indexed.is_empty() || on.is_leading() || !on.lacks_space() {
             return;
@@ -207,7 +207,8 @@ impl Reads {
         any
     }
 
-    /// A member without space passes a read to us. `failure`: why this node takes none now.
+    /// Handles a read forwarded by a member with a full disk. `failure` is the error to reply with
+    /// if this node currently rejects requests.
     pub(crate) fn read_passed(
         &mut self,
         on: &mut Local,
@@ -216,7 +217,7 @@ impl Reads {
         part: &[u8],
         failure: Option<Error>,
     ) {
-        // This node does not lead. The member sends the read again when it knows the leader.
+        // Only the leader responds. The member resends the read when it knows the leader.
         if !on.is_elected() {
             return;
         }
@@ -267,7 +268,7 @@ impl Reads {
         any
     }
 
-    /// The leader has answered a read that was passed to it.
+    /// Delivers the leader's reply to a read that this node has forwarded.
     pub(crate) fn passed_answered(
         &mut self,
         on: &mut Local,
@@ -293,7 +294,7 @@ fn send_answer(on: &Local, to: NodeId, number: u64, index: Index, answer: &Answe
     }
 }
 
-/// `0 | reply`, or a failure's bytes, whose tags begin at 10.
+/// Encodes a reply as `0 | reply`, or an error in its own encoding, whose tags begin at 10.
 fn encode_answer(answer: &Answer) -> Bytes {
     let mut out = Vec::new();
     match answer {

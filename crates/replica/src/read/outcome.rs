@@ -7,8 +7,8 @@ use quorate_keyspace::{Budget, Read, reply_too_large};
 use crate::entry::{Command, Part};
 use crate::session::bytes_of;
 
-/// Executes `part` with `read`, command by command. The replies of a transaction share the memory
-/// that `budget` has for one.
+/// Executes `part` by calling `read` for each command. All replies of a transaction together must
+/// fit the limit that `budget` sets for one reply.
 pub(crate) fn outcome_of(
     part: &Part,
     budget: &Budget,

@@ -20,20 +20,20 @@ use crate::local::Local;
 use crate::read::reads::{Indexed, ReadBatch, Reads};
 use crate::scripts::Scripts;
 
-/// If more hashes than this have expired fields, no read overtakes housekeeping.
+/// If this many hashes have expired fields, no read bypasses an entry that removes expired data.
 const HASHES_MAX: usize = 4096;
 
-/// A read with more arguments waits: checking its keys would itself take long.
+/// A read with more arguments never bypasses entries, because checking its keys would take long.
 const ARGS_MAX: usize = 1024;
 
-/// What the entries after `applied`, up to `through`, may change.
+/// The keys that the entries after `applied`, up to `through`, may change.
 #[derive(Default)]
 pub(crate) struct WriteSet {
     applied: Index,
     through: Index,
-    /// The entry after `through` may change anything.
+    /// True if the entry after `through` may change any key, so that the set can't be extended.
     is_closed: bool,
-    /// Hashes of keys, in whichever database. A collision only makes a read wait.
+    /// The hashes of the keys, regardless of database. A collision only makes a read wait.
     keys: BTreeSet<u64>,
     /// The highest timestamp of the applied state and these entries.
     timestamp_ms: u64,
@@ -64,14 +64,15 @@ impl WriteSet {
         Ok(())
     }
 
-    /// Adds the keys of an entry to `keys`; false if it may change more than those.
+    /// Adds the hashes of the keys that an entry writes to `keys`. Returns false if the entry may
+    /// change other data as well.
     fn add_entry(
         &mut self,
         bytes: &[u8],
         state: &Frozen,
         keys: &mut Vec<u64>,
     ) -> Result<bool, EngineError> {
-        // Applying a malformed entry will report it.
+        // A malformed entry is reported later, when it is applied.
         let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
             return Ok(false);
         };
@@ -79,7 +80,7 @@ impl WriteSet {
         loop {
             let Ok(next) = parts.next() else { return Ok(false) };
             let Some(part) = next else { return Ok(true) };
-            // Reads notice by themselves that a key has expired. But a hash exists until
+            // Reads detect expired keys without housekeeping. However, a hash exists until
             // housekeeping has removed its last field.
             if let Part::Housekeep(_) = part {
                 let hashes = state.hashes_with_expired_fields(self.timestamp_ms, HASHES_MAX)?;
@@ -107,7 +108,7 @@ impl WriteSet {
     }
 }
 
-/// Where the [`WriteSet`] is.
+/// Whether the [`WriteSet`] is absent, being extended on a worker thread, or ready for use.
 #[derive(Default)]
 pub(crate) enum Overtaking {
     #[default]
@@ -117,7 +118,8 @@ pub(crate) enum Overtaking {
 }
 
 impl Reads {
-    /// Executes the waiting reads that may overtake; true if there were any.
+    /// Executes the waiting reads that no unapplied entry affects. Returns true if it made
+    /// progress.
     pub(crate) fn serve_overtaking(
         &mut self,
         on: &mut Local,
@@ -181,13 +183,13 @@ impl Reads {
         Ok(any)
     }
 
-    /// The set comes back from the lane.
+    /// Stores the write set that a worker thread has extended.
     pub(crate) fn write_set_known(&mut self, set: Box<WriteSet>) {
         self.overtaking = Overtaking::Here(set);
     }
 }
 
-/// Takes the reads out of `waiting` that may overtake the entries of `set`.
+/// Removes and returns the reads in `waiting` that may bypass the entries of `set`.
 fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<ReadBatch, Stop> {
     let ReadBatch { parts: bytes, waiters, since } = std::mem::take(&mut waiting.batch);
     let (mut parts, mut spared) = (Parts::bare(&bytes, Vec::new()), ReadBatch::default());

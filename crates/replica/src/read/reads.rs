@@ -18,7 +18,7 @@ use crate::read::overtaking::Overtaking;
 use crate::read::window::Window;
 use crate::session::{Views, Waiter};
 
-/// Reads, encoded as parts, with those who wait for the answers.
+/// A batch of reads, encoded like the parts of a log entry, with one waiter for each reply.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
@@ -32,7 +32,7 @@ impl ReadBatch {
         Self { parts: part.to_vec(), waiters: vec![waiter], since }
     }
 
-    /// True when nobody will take an answer.
+    /// True when the sessions of all reads in the batch have closed.
     pub(super) fn is_abandoned(&self) -> bool {
         self.waiters.iter().all(Waiter::is_abandoned)
     }
@@ -56,14 +56,14 @@ impl ReadBatch {
     }
 }
 
-/// A member that wants to know an index.
+/// A member's request for a read index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker {
     pub(crate) node: NodeId,
     pub(crate) number: u64,
 }
 
-/// A round under way, at the leader.
+/// A heartbeat round in progress on the leader, with the reads and requests that wait for it.
 #[derive(Debug)]
 pub(crate) struct ReadRound {
     pub(crate) number: u64,
@@ -72,14 +72,14 @@ pub(crate) struct ReadRound {
     pub(crate) started_at: Mono,
 }
 
-/// A question under way, at a follower.
+/// A follower's unanswered read index request, with the reads that wait for it.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
     pub(crate) asked_at: Mono,
     pub(crate) leader: NodeId,
-    /// One of its reads insists on more than a lease.
+    /// True if a read in the batch requires confirmation by a quorum instead of the leader's lease.
     pub(crate) is_strict: bool,
 }
 
@@ -88,10 +88,10 @@ pub(crate) struct Question {
 pub(crate) struct Indexed {
     pub(crate) index: Index,
     pub(crate) timestamp_ms: u64,
-    /// The leader's time at which expiry is judged.
+    /// The leader's clock time, which decides whether a key has expired for these reads.
     pub(crate) now_ms: u64,
     pub(crate) batch: ReadBatch,
-    /// The reads of this batch that may overtake entries have been taken out already.
+    /// True once the reads that may bypass unapplied entries have been removed from this batch.
     pub(super) is_judged: bool,
 }
 
@@ -105,21 +105,21 @@ impl Indexed {
 #[derive(Default)]
 pub(crate) struct Reads {
     pub(crate) gathering: ReadBatch,
-    /// Executed at the end of this turn. They needed no round when they arrived, and that stays
-    /// true, because the state only gets newer.
+    /// The reads that run at the end of this event loop iteration. They needed no heartbeat round
+    /// when they arrived, and that stays true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
     /// On a follower, briefly delays `immediate` until recent entries are applied.
     pub(crate) freshness: Freshness,
-    /// Executed at the end of this turn if the lease holds then. Each arrived when all committed
-    /// entries were applied. A lease that holds later in the same term held then, too, so one check
-    /// serves all.
+    /// The reads that run at the end of this event loop iteration if the leader's lease is valid
+    /// then. Each arrived when all committed entries were applied. A lease that is valid later in
+    /// the same term was also valid on arrival, so one check covers all of these reads.
     pub(crate) leased: ReadBatch,
-    /// The term in which those of `leased` came in.
+    /// The term in which the reads in `leased` arrived.
     pub(super) leased_in: Term,
-    /// True while one of `gathering` insists on more than a lease.
+    /// True while a read in `gathering` requires confirmation by a quorum instead of a lease.
     pub(super) strict: bool,
     pub(crate) askers: Vec<Asker>,
-    /// The rounds that are under way, the oldest first.
+    /// The heartbeat rounds in progress, oldest first.
     pub(crate) confirming: VecDeque<ReadRound>,
     pub(crate) questions: VecDeque<Question>,
     pub(super) window: Window,
@@ -127,13 +127,13 @@ pub(crate) struct Reads {
     pub(crate) deferred: DeferredReads,
     pub(super) forwarded: ForwardedReads,
     pub(super) overtaking: Overtaking,
-    /// Question numbers begin at the epoch, so that an answer meant for the process before a
-    /// restart matches no question.
+    /// The number of the latest request to the leader. Numbering starts at the process's epoch, so
+    /// that a response to a request from before a restart matches no current request.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
     pub(crate) views: Views,
-    /// Reused memory of the reader of parts.
+    /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
     spare: Vec<ReadBatch>,
 }
@@ -156,13 +156,13 @@ impl Reads {
         self.strict = strict;
     }
 
-    /// Everything gathered so far.
+    /// Removes and returns all reads in `gathering`.
     pub(crate) fn take(&mut self) -> ReadBatch {
         let next = self.spare.pop().unwrap_or_default();
         std::mem::replace(&mut self.gathering, next)
     }
 
-    /// The reads that wait for the end of this turn only.
+    /// Removes and returns the reads that wait only for the end of this event loop iteration.
     pub(crate) fn take_immediate(&mut self) -> Option<ReadBatch> {
         if self.immediate.is_empty() {
             return None;
@@ -171,7 +171,7 @@ impl Reads {
         Some(std::mem::replace(&mut self.immediate, next))
     }
 
-    /// Puts reads back that have to ask again; they are older than what has gathered.
+    /// Requeues reads that need a new read index, ahead of the newer reads in `gathering`.
     pub(crate) fn put_back(&mut self, mut batch: ReadBatch) {
         if batch.is_empty() {
             return;
@@ -196,7 +196,8 @@ impl Reads {
         }
     }
 
-    /// Adds reads whose index is known. Indexes may come out of order; the queue is scanned.
+    /// Queues reads whose read index is known. Indexes may arrive out of order, so the queue is
+    /// unsorted.
     pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
         if !batch.is_empty() {
             self.indexed.push_back(Indexed {
@@ -209,21 +210,21 @@ impl Reads {
         }
     }
 
-    /// The next batch for which `applied` and `timestamp_ms` are far enough.
+    /// Removes the next batch whose read index and required timestamp have both been applied.
     pub(crate) fn pop_ready(&mut self, applied: Index, timestamp_ms: u64) -> Option<Indexed> {
         let ready = |one: &Indexed| one.index <= applied && one.timestamp_ms <= timestamp_ms;
         let at = self.indexed.iter().position(ready)?;
         self.indexed.remove(at)
     }
 
-    /// Takes the reads of `indexed` for which `fits` holds.
+    /// Removes and returns the batches in `indexed` for which `fits` returns true.
     pub(super) fn take_indexed(&mut self, fits: impl Fn(&Indexed) -> bool) -> Vec<ReadBatch> {
         let (taken, kept): (VecDeque<_>, _) = self.indexed.drain(..).partition(fits);
         self.indexed = kept;
         taken.into_iter().map(|one| one.batch).collect()
     }
 
-    /// Reads that have waited since before `limit`.
+    /// Removes and returns the reads that have been waiting since before `limit`.
     pub(crate) fn take_overdue(&mut self, limit: Mono) -> Vec<ReadBatch> {
         let is_late = |batch: &ReadBatch| !batch.is_empty() && batch.since < limit;
         let mut overdue = self.take_indexed(|one| is_late(&one.batch));

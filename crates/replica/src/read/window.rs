@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-/// One round may be under way for each interval of this length in the round trip.
+/// One concurrent round is allowed for each multiple of this interval in the round-trip time.
 const SPACING: Duration = Duration::from_micros(300);
 const ROUNDS_MAX: usize = 16;
-/// With each round, the estimate of the round trip rises by at most itself divided by this. It
+/// Each round raises the round-trip estimate by at most the estimate divided by this. The estimate
 /// follows the shortest recent round trip, because a busy node makes rounds slow, and more rounds
 /// would not help then.
 const RISE_SHARE: u32 = 16;
@@ -21,13 +21,13 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// A round has taken this long.
+    /// Updates the round-trip estimate with the duration of a completed round.
     pub(crate) fn note(&mut self, took: Duration) {
         let risen = |known: Duration| known + known / RISE_SHARE + Duration::from_micros(1);
         self.round_trip = Some(self.round_trip.map_or(took, |known| took.min(risen(known))));
     }
 
-    /// True if another round may start beside those that are `under_way`.
+    /// True if another round may start while `under_way` rounds are in progress.
     pub(crate) fn is_open(&self, under_way: usize) -> bool {
         let spaced = |count: u32| SPACING * (count + 1) <= self.round_trip.unwrap_or_default();
         under_way == 0 || (under_way < ROUNDS_MAX && u32::try_from(under_way).is_ok_and(spaced))

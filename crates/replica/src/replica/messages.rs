@@ -6,7 +6,8 @@ use std::task::Context;
 use super::Replica;
 
 impl Replica {
-    /// Sends the messages that have waited for the log, or for their bundle.
+    /// Sends the Raft messages that have waited for a log write, and the batched appends that are
+    /// due.
     pub fn send_due(&mut self, cx: &mut Context<'_>) {
         self.send_messages();
         self.local.links.send_bundles(&*self.local.env.clock, cx, &mut self.local.group);
@@ -20,20 +21,20 @@ impl Replica {
         );
     }
 
-    /// Announces a commit at once to the members that wait for it. True if Raft then has messages
-    /// to send.
+    /// Announces a commit immediately to the members that wait for it. Returns true if Raft then
+    /// has messages to send.
     pub fn announce_commit(&mut self) -> bool {
         let format = self.format();
         self.local.links.announce_commit(&*self.local.env.clock, &mut self.local.group, format)
     }
 
-    /// Sends all appends that are held back, because somebody waits until all members have what is
-    /// committed.
+    /// Sends all appends that were delayed for batching. Call this when an operation waits for all
+    /// members to have the committed entries.
     pub fn send_all_bundles(&mut self) {
         self.local.links.send_all_bundles(&*self.local.env.clock, &mut self.local.group);
     }
 
-    /// For a while, a leader holds no appends back from any member.
+    /// On a leader, temporarily stops delaying appends for batching, for all members.
     pub fn hurry_all(&mut self) {
         let (now, on) = (self.local.now(), &mut self.local);
         if on.is_elected() {

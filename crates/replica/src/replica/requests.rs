@@ -22,12 +22,12 @@ use crate::snapshots::disk_share::Measured;
 use crate::timestamp::Witness;
 
 impl Replica {
-    /// Gives it the connections to the other members.
+    /// Sets the transport through which the replica sends to the other members.
     pub fn connect(&mut self, transport: Rc<dyn Transport>) {
         self.local.links.connect(transport);
     }
 
-    /// Reports everything from now on to `observer`, also what its group does.
+    /// Reports all future events of the replica and its Raft group to `observer`.
     pub fn observe(&mut self, observer: Rc<dyn Observer>) {
         if let Some(group) = &mut self.local.group {
             group.observe(Rc::<dyn Observer>::clone(&observer));
@@ -35,31 +35,31 @@ impl Replica {
         self.local.observer = Some(observer);
     }
 
-    /// The node's loop sleeps, until [`Replica::wake`] is called.
+    /// Stores the waker of the node's idle event loop, for [`Replica::wake`].
     pub fn sleep(&mut self, waker: Waker) {
         self.local.waker = Some(waker);
     }
 
-    /// True while the log has a change of members that the table does not show yet. For Raft a
-    /// change ends with its commit, but it may then wait behind a long entry.
+    /// True while the log has a membership change that the member table does not show yet. Raft
+    /// considers a change complete at its commit, but applying it may wait behind a long entry.
     pub fn is_changing_members(&self) -> bool {
         self.local.group.as_ref().is_some_and(Group::is_changing)
             || self.apply_queue.unapplied().any(|entry| matches!(entry.body, Body::Change { .. }))
     }
 
-    /// Proposes a change of members.
+    /// Proposes a membership change.
     ///
     /// # Errors
     /// Nothing was appended.
     pub fn change_members(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
-        // Otherwise it was decided by an outdated table, and may give a number or a vote twice.
+        // A change based on an outdated member table could assign a node ID or a vote twice.
         if self.is_changing_members() {
             return Err(ProposeError::Busy);
         }
         self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.change(change)
     }
 
-    /// Proposes the empty entry that confirms removals.
+    /// Proposes the empty entry that confirms earlier member removals.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -74,38 +74,38 @@ impl Replica {
         self.awaited = index;
     }
 
-    /// Chooses whether `Effect::Changed` has the changes of all keys, or only keyspace events.
+    /// Sets whether `Effect::Changed` contains the changes of all keys, or only keyspace events.
     pub fn record_all_changes(&mut self, records: bool) {
         self.local.machine.keyspace_mut().listen_to_all(records);
     }
 
-    /// Clients here wait for changes, so the leader should tell each commit at once. To be called
-    /// on each tick while they do.
+    /// Subscribes to immediate commit notifications from the leader. Call this on each tick while
+    /// clients of this node wait for changes.
     pub fn ask_for_commits(&mut self) {
         self.local.ask_for_commits();
     }
 
-    /// Tells a root which of its members no shard needs.
+    /// In the root group: sets the members that no shard needs any more.
     pub fn release(&mut self, members: Vec<NodeId>) {
         self.local.leavers.released = members;
     }
 
-    /// Hands leadership over.
+    /// Transfers leadership to the member `to`.
     pub fn transfer(&mut self, to: NodeId) {
         self.local.group.iter_mut().for_each(|group| group.transfer(to));
     }
 
-    /// Whether this node may ask for votes; at first it may not.
+    /// Sets whether this node may campaign in elections. Initially it may not.
     pub fn set_may_lead(&mut self, may_lead: bool) {
         self.local.group.iter_mut().for_each(|group| group.set_may_lead(may_lead));
     }
 
-    /// Whether the first campaign after the start has to wait, if there are learners.
+    /// Sets whether the first campaign after startup is postponed if the group has learners.
     pub fn await_learners(&mut self, awaits: bool) {
         self.local.group.iter_mut().for_each(|group| group.await_learners(awaits));
     }
 
-    /// The last entry of another member, as reported in the handshake.
+    /// Records the last log index and term that the member `from` has reported in its handshake.
     pub fn reported(&mut self, from: NodeId, last: (Index, Term)) {
         self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
@@ -121,69 +121,73 @@ impl Replica {
         self.local.availability.are_disks_stalled = are_stalled;
     }
 
-    /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.
+    /// Changes [`crate::Settings::busy_reply_threshold`], even for a script that is already
+    /// running.
     pub fn set_busy_reply_threshold(&mut self, threshold: Duration) {
         self.local.settings.busy_reply_threshold = threshold;
     }
 
-    /// Sets what this node says that it waits for, as long as it is in no cluster.
+    /// Sets the text that explains what this node is waiting for while it belongs to no cluster.
     pub fn set_waits_for(&mut self, text: String) {
         self.local.availability.waits_for = text;
     }
 
-    /// Refuses all commands with this reason; `None` ends that.
+    /// Rejects all client commands with `reason`. `None` accepts commands again.
     pub fn close_to_clients(&mut self, reason: Option<String>) {
         self.local.availability.closed_to_clients = reason;
     }
 
-    /// Another member has refused this node. Clients get `reason` while no leader is known.
+    /// Records that another member has rejected this node. Clients get `reason` while no leader is
+    /// known.
     pub fn turned_away(&mut self, reason: String) {
         self.local.availability.turned_away = Some((reason, self.now()));
     }
 
-    /// The node is about to end: blocked clients go to others.
+    /// Begins a shutdown: ends the waits of blocked clients, so that they can move to other nodes.
     pub fn begin_to_drain(&mut self) {
         self.local.availability.is_draining = true;
         self.tickets.send_clients_away(&mut self.local);
     }
 
-    /// The client of this pipeline has gone.
+    /// Records that the client of `pipeline` has disconnected, and ends its blocking commands.
     pub fn session_left(&mut self, pipeline: &Pipeline) {
         self.clients = self.clients.saturating_sub(1);
         self.tickets.session_left(&mut self.local, pipeline);
     }
 
-    /// Ends the waits of this pipeline as if they had timed out.
+    /// Ends the blocking commands of `pipeline` as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &Pipeline) {
         self.tickets.cut_short(&mut self.local, pipeline);
     }
 
-    /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
+    /// True if a leader may pop, or may have popped, an element for a blocked command of
+    /// `pipeline`.
     pub fn may_be_served(&self, pipeline: &Pipeline) -> bool {
         self.tickets.may_be_served(pipeline)
     }
 
-    /// The bulk link to `node` is up: a leader calls for the tickets of its blocked clients.
+    /// On a leader, asks `node` to register its blocked commands. Call this when its bulk link is
+    /// up.
     pub fn call_for_tickets(&mut self, node: NodeId) {
         self.tickets.call_for_tickets(&mut self.local, node);
     }
 
-    /// Continues blocked commands that waited for an index. Call it after the entries of a turn.
+    /// Continues the blocked commands that waited for an index. Call this after applying entries.
     pub fn advance_tickets(&mut self, cx: &mut Context<'_>) -> bool {
         !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local, cx)
     }
 
-    /// Ends the script that keeps writes waiting; false: there is none.
+    /// Kills the script that is blocking writes. Returns false if there is none.
     pub fn kill_script(&mut self) -> bool {
         self.scripts.kill()
     }
 
-    /// Request numbers begin at `epoch`, which differs for each start.
+    /// Starts request numbers at `epoch`, which differs for each start of the process.
     pub fn number_from(&mut self, epoch: u64) {
         (self.local.epoch, self.reads.next_question) = (epoch, epoch);
     }
 
-    /// The node is member `node` of `cluster` from now on.
+    /// Sets the cluster to which this node belongs, and the node's ID in that cluster.
     pub fn belong_to(&mut self, cluster: ClusterId, node: NodeId) {
         (self.local.cluster, self.local.node) = (cluster, node);
     }
@@ -203,7 +207,7 @@ impl Replica {
         pipeline
     }
 
-    /// Changes this node's own limit.
+    /// Changes this node's own memory limit.
     pub fn limit_memory(&mut self, bytes: u64) {
         self.local.settings.max_memory_bytes = bytes;
     }
@@ -218,7 +222,7 @@ impl Replica {
         self.local.key_kinds.has_versioned = has_versioned;
     }
 
-    /// From now on, this replica shares the limits of its process with `neighbours`.
+    /// Makes this replica share the limits of its process with the other replicas in `neighbours`.
     pub fn share_process(&mut self, neighbours: Neighbours, is_root: bool) {
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
@@ -226,7 +230,8 @@ impl Replica {
         on.take_smallest_limit(smallest_bytes);
     }
 
-    /// Keeps to another part of the limits of the process.
+    /// Sets this replica's `share` of the process-wide limits, and the log size that triggers a
+    /// snapshot.
     pub fn keep_to(&mut self, share: Share, snapshot_log_bytes: u64) {
         let on = &mut self.local;
         (on.settings.share, on.settings.snapshot_log_bytes) = (share, snapshot_log_bytes);
@@ -236,8 +241,8 @@ impl Replica {
         on.take_smallest_limit(on.smallest_memory_bytes());
     }
 
-    /// With shards, on each tick: tells it whether it may lack entries that were committed a while
-    /// ago, and whether it has had no leader for a while.
+    /// Sets whether this replica may be missing entries that were committed a while ago, and
+    /// whether it has had no leader for a while. In a sharded cluster, call this on each tick.
     pub fn set_standing(&mut self, is_catching_up: bool, is_cut_off: bool) {
         let on = &mut self.local;
         let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
@@ -253,8 +258,8 @@ impl Replica {
         }
     }
 
-    /// With shards: sets the loads of the machines of the other members. They count from the next
-    /// [`Replica::set_cluster_limits`] on.
+    /// With shards: sets the memory pressure on the nodes of the other members. It takes effect at
+    /// the next [`Replica::set_cluster_limits`].
     pub fn set_other_machines(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
         if let Some(share) = &mut self.local.memory_share {
             share.hear(loads);
@@ -267,23 +272,24 @@ impl Replica {
         self.local.timestamp.found_near(wall_ms, now, witness);
     }
 
-    /// Asks for another entry that confirms removals. A member may have missed the last one because
-    /// of a restart, a snapshot or a change of leaders.
+    /// Requests another entry that confirms member removals. A member may have missed the last such
+    /// entry because of a restart, a snapshot or a leader change.
     pub fn dispel_doubts(&mut self) {
         self.local.dispel_doubts();
     }
 
-    /// Ends the scripts that only read; false: there are none.
+    /// Kills the read-only scripts on worker threads. Returns false if there are none.
     pub fn kill_reading_scripts(&self) -> bool {
         self.reads.deferred.kill_scripts()
     }
 
-    /// Wakes the node's loop for another turn.
+    /// Wakes the node's event loop for another iteration.
     pub fn wake(&mut self) {
         self.local.wake();
     }
 
-    /// Call this when a client has taken a large answer: its next long read or write may start now.
+    /// Call this when a client has consumed a large reply, so that its next long read or write can
+    /// start.
     pub fn memory_freed(&mut self, pipeline: &Pipeline) {
         if pipeline.is_next_held_a_write() {
             self.go_on(pipeline);
@@ -292,12 +298,12 @@ impl Replica {
         self.reads.deferred.start_long(&self.local);
     }
 
-    /// Compares what the data take with the limits.
+    /// Compares the memory usage of the data with the memory limits.
     pub fn watch_memory(&mut self) {
         self.limit.watch(&self.local);
     }
 
-    /// The node has measured the volume.
+    /// Records the node's measurement of the used and free space on the data volume.
     pub fn volume_measured(&mut self, measured: Measured) {
         let (engine_bytes, now) = (self.keyspace().engine().stats().disk_bytes, self.now());
         match &mut self.local.memory_share {
@@ -306,13 +312,14 @@ impl Replica {
         }
     }
 
-    /// Keeps the log after the entry `archived`, as far as there is space. `None`: there is no
-    /// archive.
+    /// Retains the log entries after `archived` for the log archive, as far as there is space. Pass
+    /// `None` if there is no archive.
     pub fn keep_for_archive(&mut self, archived: Option<Index>) {
         self.local.disk_share.archived = archived;
     }
 
-    /// Divides the volume anew if much was applied since the last time; true if it did.
+    /// Recomputes the division of disk space between state and log if many bytes have been applied
+    /// since the last computation. Returns true if it did.
     pub fn divide_volume_if_grown(&mut self) -> bool {
         let has_grown = self.disk_share.is_outdated(self.machine.entry_bytes);
         if has_grown {
@@ -321,67 +328,71 @@ impl Replica {
         has_grown
     }
 
-    /// Starts a flush, so that the next start has nothing to replay. Returns the index that it
-    /// covers.
+    /// Starts an engine flush before shutdown, so that the next startup has nothing to replay.
+    /// Returns the index that the flush covers.
     pub fn flush_before_the_end(&mut self) -> Index {
         self.local.machine.flush_soon();
         self.local.start_engine_work();
         self.applied()
     }
 
-    /// True when no flush up to `index` is left to wait for.
+    /// True when shutdown need not wait for a flush up to `index`: the flush is complete, is not
+    /// needed, or can't complete because the disk is full.
     pub fn is_flushed(&self, index: Index) -> bool {
         self.durability.is_flushed(index) || self.keyspace().engine().stats().disk_full
     }
 
-    /// A backup has found damage. The node stops when the others can do without it.
+    /// Records data corruption that a backup has found. The node stops once a majority can do
+    /// without it.
     pub fn found_damage(&mut self, what: String) {
         self.scrub.found_damage(&self.local, what);
     }
 
-    /// Tells the others what the last scrub has found, as long as they may need it.
+    /// Sends the content hash of the last scrub to the other members, while that result is recent.
     pub fn tell_finding(&self) {
         self.scrub.tell_finding(self);
     }
 
-    /// The users as they are applied by now.
+    /// Returns the table of users, updated to the applied state.
     pub fn roster(&self) -> Rc<Roster> {
         self.users.roster.follow(self.keyspace().users());
         Rc::clone(&self.users.roster)
     }
 
-    /// Publishes the applied users to the connections, and then answers those who wait for that.
+    /// Publishes applied user changes to the connections, and then replies to the commands that
+    /// waited for the publication.
     pub fn advance_users(&mut self) -> bool {
         self.users.advance(&mut self.local)
     }
 
-    /// Starts a round, or asks the leader, for the reads that have gathered.
+    /// Obtains a read index for the queued reads, from a heartbeat round or from the leader.
     pub fn ask_for_reads(&mut self) -> bool {
         self.reads.ask(&mut self.local)
     }
 
-    /// Executes the reads whose index is applied.
+    /// Executes the reads whose read index has been applied.
     pub fn serve_reads(&mut self) -> Result<bool, Stop> {
         self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)
     }
 
-    /// Forwards reads that would wait in vain, and answers those that members have forwarded.
-    /// Returns true if there was work, or if waiting stale reads have become due.
+    /// Forwards reads that a full disk blocks to the leader, and replies to reads that other
+    /// members have forwarded. Returns true if there was work, or if waiting stale reads have
+    /// become due.
     pub fn pass_reads(&mut self, cx: &mut Context<'_>) -> bool {
         self.reads.pass(&self.local, cx) | self.reads.freshness.poll_timeout(cx)
     }
 
-    /// A piece of the leader's snapshot. True if `Effect::PieceTaken` follows.
+    /// Handles a piece of the leader's snapshot. Returns true if `Effect::PieceTaken` will follow.
     pub fn snapshot_piece(&mut self, from: NodeId, payload: Bytes) -> bool {
         self.receiver.take_piece(&self.local, from, payload)
     }
 
-    /// The receiver of a snapshot has answered.
+    /// Handles the final response of a member to which this node has sent a snapshot.
     pub fn snapshot_done(&mut self, from: NodeId, payload: Bytes) {
         self.sender.done(&mut self.local, &mut self.durability, from, payload);
     }
 
-    /// Reads the next pieces of snapshots for links that have space.
+    /// Reads and sends the next pieces of outgoing snapshots, on links that are not busy.
     pub fn feed_transfers(&mut self) -> bool {
         self.sender.feed(&self.local)
     }

@@ -11,7 +11,7 @@ use quorate_script::{Callee, Flags, Halt, Host, Session};
 
 use crate::scripts::node::ScriptNode;
 
-/// How a command names its code.
+/// How a command specifies the Lua code to run: as source text, by SHA1, or by function name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wanted<'a> {
     Text(&'a [u8]),
@@ -30,7 +30,7 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// The code, or the reply if there is none.
+    /// Looks up the code. The inner error is the reply for an unknown script or function.
     pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<Found<'a>, EngineError> {
         Ok(match self {
             Self::Text(body) => Ok(Code::Sent(body)),
@@ -43,7 +43,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Code, or the reply to a command that has none to run.
+/// The Lua code that a lookup has found, or the error reply if the code does not exist.
 pub(crate) type Found<'a> = Result<Code<'a>, Reply>;
 
 /// A script or a function that exists.
@@ -54,7 +54,7 @@ pub(crate) enum Code<'a> {
     Function(Function),
 }
 
-/// A command that calls code, and whose number of keys is right.
+/// The arguments of a script or function call whose number of keys has been validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Invocation<'a> {
     args: Args<'a>,
@@ -63,21 +63,21 @@ pub(crate) struct Invocation<'a> {
 }
 
 impl Invocation<'_> {
-    /// Sets the start time if the call runs on a lane, for FUNCTION STATS. On the loop it is not
-    /// needed, because no such request can be served while the function runs.
+    /// Sets the start time for FUNCTION STATS if the call runs on a worker thread. A call on the
+    /// event loop needs none, because FUNCTION STATS can't be served while the function runs.
     pub(crate) fn on_lane(self, on_lane_us: Option<u64>) -> Self {
         Self { on_lane_us, ..self }
     }
 }
 
 impl Code<'_> {
-    /// What was found for EVALSHA.
+    /// Converts the result of an EVALSHA lookup into code, or into a NOSCRIPT error.
     pub(crate) fn stored(body: Option<Bytes>) -> Found<'static> {
         let missing = || Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.");
         body.map(Code::Stored).ok_or_else(missing)
     }
 
-    /// The flags that it declares.
+    /// Returns the flags that the script or function declares.
     pub(crate) fn flags(&self) -> Result<Flags, Reply> {
         match self {
             Self::Sent(body) => quorate_script::flags(body).map_err(Reply::Error),
@@ -102,8 +102,8 @@ impl Code<'_> {
         Ok(Invocation { args, keys, on_lane_us: None })
     }
 
-    /// Runs it, and gives the host back. `library` reads the code of a function's library, which is
-    /// needed only until the node has compiled it.
+    /// Runs the code, and returns its result together with `host`. `library` reads the source of a
+    /// function's library, which is needed only until the node has compiled the library.
     pub(crate) fn run<H: Host>(
         &self,
         lua: &mut Session<'_, H>,
@@ -131,7 +131,7 @@ impl Code<'_> {
     }
 }
 
-/// The reply to a script that was stopped, or why it has none.
+/// Returns the reply for a halted script, or an error if the engine failed or the run is deferred.
 pub(crate) fn reply_to(halt: Halt) -> Result<Reply, EngineError> {
     match halt {
         Halt::Killed => Ok(Reply::err(

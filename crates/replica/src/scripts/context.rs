@@ -17,36 +17,36 @@ use quorate_script::Flags as Says;
 
 use crate::scripts::node::ScriptNode;
 
-/// The context of a script.
+/// The state and restrictions under which a script's command calls are executed.
 #[derive(Clone, Debug)]
 pub(crate) struct ScriptContext {
-    /// The database that it has selected.
+    /// The database that the script has selected.
     pub(crate) db: u8,
-    /// The time at which it began: it stands still for the script, as in Redis.
+    /// The script's start time. As in Redis, the clock does not advance during a script.
     pub(crate) time_us: u64,
     pub(crate) may_write: bool,
-    /// Why writes that may grow the data are refused. That ends with the script's first write, as
-    /// in Redis: it must not be stopped between taking a job and putting it elsewhere.
+    /// The reason to reject writes that may add data. As in Redis, the script's first write clears
+    /// it: a script must not be stopped between popping a job and pushing the job elsewhere.
     pub(crate) full: Option<&'static str>,
     /// The cluster's format.
     pub(crate) format: u64,
-    /// The calling user, if the user's rights are limited.
+    /// The calling user, if the user's permissions are restricted.
     pub(crate) user: Option<Arc<Known>>,
     /// With shards: the data that the script may use, and the table that assigns keys to scopes.
     pub(crate) scope: Option<(FullScope, Arc<Namespaces>)>,
 }
 
-/// How to handle a call.
+/// How to handle a script's call of a command.
 pub(crate) enum Called {
-    /// It is answered.
+    /// The call is complete, and this is its reply.
     Answered(Reply),
     /// The script has left its namespace. The request ends with this error and has no effect.
     Aborted(Reply),
-    /// The keyspace executes it.
+    /// The keyspace must execute this command.
     Command(&'static Spec),
-    /// It is to be published when the script has taken effect.
+    /// This message must be published once the script has taken effect.
     Message(Message),
-    /// It asks about subscribers.
+    /// The call is a PUBSUB query about subscribers.
     Inquiry(Inquiry),
 }
 
@@ -66,7 +66,7 @@ fn message(spec: &Spec, words: &[Bytes]) -> Message {
 }
 
 impl ScriptContext {
-    /// Takes the flags of a script or a function; `Err` says why it may not run.
+    /// Applies the flags that a script or function declares. Returns an error if it may not run.
     pub(crate) fn heed(&mut self, flags: Says) -> Result<(), Reply> {
         if flags.has(Says::COMPATIBLE) {
             return Ok(());
@@ -86,7 +86,7 @@ impl ScriptContext {
         }
     }
 
-    /// Looks at the call `words`.
+    /// Validates a script's call of the command `words`, and decides how to handle the call.
     pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNode) -> Called {
         match self.find(words) {
             Err(refusal) => Called::Answered(refusal),
@@ -139,8 +139,8 @@ impl ScriptContext {
         }
     }
 
-    /// Whether the caller's rights allow `words`. With a wrong number of arguments there are no
-    /// keys to check.
+    /// Returns whether the caller's permissions allow the command `words`. For a restricted user, a
+    /// wrong number of arguments returns false, because the keys can't be checked.
     pub(crate) fn may(&self, words: &[Bytes]) -> bool {
         let Some(known) = &self.user else { return true };
         let spec = words.first().and_then(|name| lookup(name));

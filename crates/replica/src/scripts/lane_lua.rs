@@ -13,12 +13,12 @@ thread_local! {
     static KEPT: RefCell<Vec<(Weak<()>, Option<Interpreter>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Names the VMs of one replica. Clones name the same ones.
+/// Identifies the Lua VMs of one replica. Clones refer to the same VMs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LaneLua(Arc<()>);
 
 impl LaneLua {
-    /// Lends `work` the VM of this thread, or the place for one.
+    /// Calls `work` with this thread's VM, or with `None`, which `work` may replace with a new VM.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Option<Interpreter>) -> T) -> T {
         let owner = Arc::downgrade(&self.0);
         let mut lua = KEPT.with_borrow_mut(|kept| {

@@ -22,7 +22,7 @@ use crate::scripts::code::{Code, Wanted};
 use crate::scripts::lane_lua::LaneLua;
 use crate::scripts::running_functions::RunningFunctions;
 
-/// What the loop and the lanes of a node have in common for scripts.
+/// The script state that a node's event loop and worker threads share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared {
     pub(crate) counts: CallCounts,
@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     pub(crate) tap: Tap,
 }
 
-/// The calls of each command by scripts, and how many have failed. Lanes count, too.
+/// How often scripts have called each command, and how many calls have failed, on all threads.
 #[derive(Clone, Debug)]
 pub(crate) struct CallCounts(Arc<[[AtomicU64; 2]]>);
 
@@ -45,7 +45,7 @@ impl Default for CallCounts {
 }
 
 impl CallCounts {
-    /// The commands that were called.
+    /// Returns the counts for each command that a script has called at least once.
     pub(crate) fn all(&self) -> Vec<ScriptCalls> {
         let of = |(id, [calls, failed]): (u16, &[AtomicU64; 2])| {
             let (calls, failed) = (calls.load(Ordering::Relaxed), failed.load(Ordering::Relaxed));
@@ -56,30 +56,33 @@ impl CallCounts {
     }
 }
 
-/// The node as it was when the scripts of an entry, or of a read, began. It can go to a lane.
+/// The node information that scripts see, captured when the scripts of an entry or a read began. It
+/// can be sent to a worker thread.
 pub(crate) struct ScriptNode {
     inquirer: Inquirer,
-    /// The steps of work on inquiries since the last check whether the script may go on.
+    /// The steps of work on PUBSUB queries since the last check of whether the script may continue.
     steps: Cell<usize>,
     is_leader: bool,
     used_bytes: u64,
     max_bytes: u64,
     policy: quorate_api::EvictionPolicy,
-    /// The calls of the present run of a trial or a read. They are added to the shared counts only
-    /// at its end, so that a run which starts again is not counted twice.
+    /// The command calls of the current trial execution or read. They are added to the shared
+    /// counts only when the run ends, so that a restarted run is not counted twice.
     calls: RefCell<Vec<ScriptCalls>>,
-    /// Without shards, while a script is judged and has not left it: the scope that it would have.
+    /// During the cross-slot check of a script in an unsharded cluster: the scope that the script
+    /// would have with shards. `None` once the script has accessed a key outside that scope.
     scope: Cell<Option<Scope>>,
-    /// The keys of the call with which the judged script has left its scope.
+    /// The keys of the first call that was outside the checked script's scope.
     foreign_keys: RefCell<Vec<Vec<u8>>>,
-    /// Like `calls`: the scripts that shards would refuse, and how many runs each stands for.
+    /// The scripts that a sharded cluster would reject, each with the number of runs that its
+    /// sample represents. Like `calls`, they are published when the run ends.
     refused: RefCell<Vec<(CrossSlotKind, u64)>>,
     /// The name and keys of the running script, if traffic was being watched at its start.
     tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
     pub(crate) shared: Shared,
 }
 
-/// True for a call of a script or function with the flag `no-writes`, if `keyspace` has it.
+/// True if the command calls a script or function that exists and has the flag `no-writes`.
 pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> bool {
     let found = Wanted::of(spec, args).map(|it| it.find(keyspace.code()));
     let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
@@ -87,7 +90,7 @@ pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> 
 }
 
 impl ScriptNode {
-    /// The node as it is now.
+    /// Captures the current information about this node.
     pub(crate) fn of(on: &Local, shared: &Shared) -> Self {
         Self {
             is_leader: on.is_elected(),
@@ -133,8 +136,9 @@ impl ScriptNode {
         }
     }
 
-    /// Before a script runs without shards. If it is to be [judged](crate::cross_slot), returns for
-    /// how many runs it stands; [`ScriptNode::end_judging`] must then follow.
+    /// Called before a script runs in an unsharded cluster. If this run is sampled for the
+    /// [cross-slot check](crate::cross_slot), returns the number of runs that the sample
+    /// represents. The caller must then call [`ScriptNode::end_judging`].
     #[inline]
     pub(crate) fn begin_judging(&self, db: u8, spec: &Spec, args: Args<'_>) -> Option<u64> {
         let count = self.shared.cross_slots.sample_script(args.at(1))?;
@@ -146,7 +150,8 @@ impl ScriptNode {
         Some(count)
     }
 
-    /// The script that runs calls a command on data.
+    /// Reports a script's call of a data command to the tap, and checks the call for cross-slot
+    /// keys.
     #[inline]
     pub(crate) fn judge_call(&self, db: u8, spec: &'static Spec, words: &[Bytes]) {
         if self.shared.tap.is_active() {
@@ -179,7 +184,8 @@ impl ScriptNode {
         }
     }
 
-    /// Answers a script, and calls `go_on` as often as Lua would for as much work.
+    /// Answers a script's PUBSUB query. Calls `go_on`, which may halt the script, as often as Lua
+    /// would for the same amount of work.
     pub(crate) fn inquire(
         &self,
         inquiry: &Inquiry,
@@ -195,7 +201,8 @@ impl ScriptNode {
         reply.ok_or_else(|| halt.unwrap_or(Halt::TooLong))
     }
 
-    /// INFO. Most of its figures belong to the connections of a node, which a script does not see.
+    /// Implements INFO for scripts. Omits most fields, because they describe the node's
+    /// connections, which a script does not see.
     pub(crate) fn info(&self, wanted: &[Bytes], time_us: u64) -> Reply {
         // In Redis, 0 means that there is no limit.
         let max = if self.max_bytes == u64::MAX { 0 } else { self.max_bytes };
@@ -222,7 +229,7 @@ impl ScriptNode {
         Reply::Verbatim(*b"txt", text.into())
     }
 
-    /// Notes that a script has called `words`.
+    /// Counts a script's call of the command `words`, and whether the call has failed.
     pub(crate) fn note(&self, words: &[Bytes], reply: &Reply) {
         let Some(spec) = words.first().and_then(|name| command::lookup(name)) else { return };
         let (mut calls, failed) = (self.calls.borrow_mut(), u64::from(reply.is_error()));
@@ -232,7 +239,8 @@ impl ScriptNode {
         }
     }
 
-    /// Ends the present run of a trial or a read. Its calls count only if it `has_result`.
+    /// Ends the current trial execution or read. Publishes its statistics only if `has_result` is
+    /// true.
     pub(crate) fn end_run(&self, has_result: bool) {
         for (kind, count) in self.refused.take().into_iter().filter(|_| has_result) {
             self.shared.cross_slots.add_to_count(count);

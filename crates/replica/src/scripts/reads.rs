@@ -27,25 +27,26 @@ pub(crate) struct ReadState<'a> {
     pub(crate) read: &'a dyn Fn(u8, &'static Spec, Args<'_>) -> Result<Read, EngineError>,
     pub(crate) code: StoredCode<'a>,
     pub(crate) budget: &'a Budget,
-    /// On the loop: the keyspace that counts the work, the clock, and when the first script began.
-    /// Scripts that take long are stopped there.
+    /// Set on the event loop, where slow scripts are stopped: the keyspace that counts their work,
+    /// the clock, and the start time of the first script.
     pub(crate) on_loop: Option<(&'a Keyspace, (&'a dyn Clock, Mono))>,
 }
 
-/// What the scripts of one read need besides the state. It can go to a lane.
+/// Everything that the scripts of one read need besides the state. It can be sent to a worker
+/// thread.
 pub(crate) struct ScriptRead {
     node: ScriptNode,
     limits: Limits,
     /// Each script begins with this context, in the database of its command.
     context: ScriptContext,
-    /// For the random numbers of the next script.
+    /// The random seed for the next script.
     seed: u64,
-    /// Setting it stops the scripts.
+    /// Setting this flag stops the scripts.
     pub(crate) killed: Option<Arc<AtomicBool>>,
 }
 
 impl Scripts {
-    /// For a read with these conditions.
+    /// Captures the script context for a read with the permissions and scope in `conditions`.
     pub(crate) fn prepare_read(&self, on: &Local, conditions: Conditions) -> ScriptRead {
         let Conditions { acl_version, scope } = conditions;
         let (time_us, format) = (on.env.clock.wall_us(), on.format());
@@ -67,8 +68,8 @@ impl Scripts {
         }
     }
 
-    /// Executes a read with scripts on the loop, unless the scripts that have run from `since` on
-    /// have used up the time.
+    /// Executes a read with scripts on the event loop. Defers the read if the scripts that have run
+    /// there from `since` on have used up the budget.
     pub(crate) fn read(
         &mut self,
         on: &Local,
@@ -91,7 +92,7 @@ impl Scripts {
 }
 
 impl ScriptRead {
-    /// Executes `part` with the VM of this lane.
+    /// Executes `part` with the Lua VM of the current worker thread.
     pub(crate) fn run_on_lane(
         &mut self,
         state: &ReadState<'_>,
@@ -100,7 +101,7 @@ impl ScriptRead {
         self.node.shared.lane_lua.clone().with(|lua| self.run(lua, state, part))
     }
 
-    /// Executes `part`. `lua` is made for the first script.
+    /// Executes `part`. If `lua` is `None`, the first script creates the VM.
     fn run(
         &mut self,
         lua: &mut Option<Interpreter>,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_api::Args;
 use quorate_api::functions::Running;
 
-/// The most arguments of a command that are kept, and bytes of each, as in Redis' slow log.
+/// Limits on the recorded arguments of a command, and on the bytes of each, as in Redis' slow log.
 const ARGS_MAX: usize = 32;
 const ARG_BYTES_MAX: usize = 128;
 
@@ -18,11 +18,11 @@ struct Call {
     since_us: u64,
 }
 
-/// At most one for each lane, the oldest first.
+/// The running function calls, oldest first. There is at most one for each worker thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RunningFunctions(Arc<Mutex<Vec<Arc<Call>>>>);
 
-/// A function counts as running until this is dropped.
+/// A guard that lists a function as running until the guard is dropped.
 pub(crate) struct Shown<'a>(&'a RunningFunctions, Arc<Call>);
 
 impl RunningFunctions {
@@ -30,7 +30,8 @@ impl RunningFunctions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The command `args` has called the function `name`, at this time of the wall clock.
+    /// Records that the command `args` has started the function `name` at wall clock time
+    /// `since_us`.
     pub(crate) fn show(&self, name: &Bytes, args: Args<'_>, since_us: u64) -> Shown<'_> {
         let cut = |arg: &[u8]| Bytes::copy_from_slice(arg.get(..ARG_BYTES_MAX).unwrap_or(arg));
         let command = args.iter_from(0).take(ARGS_MAX).map(cut).collect();

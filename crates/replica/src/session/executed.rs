@@ -10,9 +10,9 @@ use quorate_env::{Clock, Mono};
 
 use super::{Pipeline, Waiter};
 
-/// A shorter time is not worth a note, or a message to another member.
+/// Shorter execution times are neither recorded nor reported to another member.
 const TIME_MIN: Duration = Duration::from_millis(1);
-/// A session keeps the times of so many commands.
+/// The most execution times that a session stores.
 const COMMANDS_MAX: usize = 64;
 
 /// The numbers and times of a session's latest long commands.
@@ -46,7 +46,8 @@ impl<'a> Stopwatch<'a> {
         Self { clock, since: clock.now() }
     }
 
-    /// A command has ended. Returns its time, if that is long.
+    /// Returns the time since the previous lap, unless it is too short to record, and starts a new
+    /// lap.
     pub(crate) fn lap(&mut self) -> Option<Duration> {
         let now = self.clock.now();
         Some(now.since(std::mem::replace(&mut self.since, now))).filter(|took| *took >= TIME_MIN)
@@ -54,7 +55,7 @@ impl<'a> Stopwatch<'a> {
 }
 
 impl Waiter {
-    /// Adds to the time of its command, which may run on several lanes in turn.
+    /// Adds `took` to the command's execution time. A command may run on several threads in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
         let Executed { times, end } = &mut self.pipeline.0.borrow_mut().executed;
@@ -67,7 +68,8 @@ impl Waiter {
 }
 
 impl Pipeline {
-    /// How long the command of an answer that was taken has run on lanes; 0 names the last one.
+    /// Returns the recorded execution time of a command whose reply has been collected.
+    /// `answers_ago` is 0 for the most recently collected reply.
     pub fn execution_time(&self, answers_ago: u64) -> Duration {
         let state = self.0.borrow();
         let number = state.base.checked_sub(answers_ago.saturating_add(1));

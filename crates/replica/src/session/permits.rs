@@ -20,7 +20,8 @@ pub(super) struct Permits {
     pub(super) user: Option<Rc<User>>,
     /// The permissions from which `user` was derived.
     identified_as: Option<AclVersion>,
-    /// Set while the session waits for a turn, and during the turn.
+    /// The session's flow in the admission queue. Set while it waits for a turn, and during the
+    /// turn.
     queued_in: Option<Flow>,
     /// The cost that the current turn may still admit.
     credit: u64,

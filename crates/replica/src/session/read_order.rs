@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{CommandKind, Waiter, Weighed};
 use crate::admission::window::Permit;
 
-/// A read that was answered while an earlier one was on a lane.
+/// A read that was answered while an earlier read was still running on a worker thread.
 #[derive(Debug)]
 struct Answered {
     kind: CommandKind,
@@ -27,10 +27,10 @@ struct Answered {
 /// The reads of one session that affect the order of its other reads, keyed by read number.
 #[derive(Debug, Default)]
 pub(super) struct ReadOrder {
-    /// The timestamp for which each parked read waits.
+    /// The timestamp that must be applied before each waiting (*parked*) read runs again.
     parked: BTreeMap<u64, u64>,
-    /// The reads that are on a lane. The value is true if an earlier read has been parked since,
-    /// which makes the lane's result outdated.
+    /// The reads on worker threads. The value is true if an earlier read has been parked since,
+    /// which makes the worker thread's result outdated.
     on_lanes: BTreeMap<u64, bool>,
     answered: BTreeMap<u64, Answered>,
     /// The reads that were queued for the leader, until the leader or this node answers them.
@@ -39,7 +39,7 @@ pub(super) struct ReadOrder {
     passed_queue: Option<u64>,
     /// The highest index at which the leader has answered a read of this session.
     passed_index: u64,
-    /// The last read that waits at the barrier, although its kind mostly runs at once.
+    /// The last read that waits for a read index although such reads usually run immediately.
     detour: Option<u64>,
 }
 
@@ -49,7 +49,7 @@ impl ReadOrder {
         self.parked.is_empty() && self.on_lanes.is_empty()
     }
 
-    /// Forgets read `number`, which no longer waits and is no longer on a lane.
+    /// Forgets read `number`, which is no longer waiting or running on a worker thread.
     #[inline]
     pub(super) fn forget(&mut self, number: u64) {
         self.detour.take_if(|last| *last == number);
@@ -67,18 +67,18 @@ impl ReadOrder {
     }
 }
 
-/// A read whose answer was taken back.
+/// A read whose undelivered reply was discarded, so that the read must run again.
 pub(crate) struct Retracted {
     pub(crate) waiter: Waiter,
-    /// The leader's time at which it judges expiry.
+    /// The leader's clock time, which decides whether a key has expired for this read.
     pub(crate) now_ms: u64,
     pub(crate) part: Vec<u8>,
     pub(crate) answer: Weighed,
 }
 
 impl Waiter {
-    /// The timestamp for which this read must wait because of an earlier one. `None` if it may be
-    /// executed, or if its result from a lane may be used.
+    /// Returns the timestamp for which this read must wait because of an earlier read. Returns
+    /// `None` if the read may be executed, or if its result from a worker thread may be used.
     #[inline]
     pub(crate) fn must_wait(&self) -> Option<u64> {
         let order = &self.pipeline.0.borrow().read_order;
@@ -90,22 +90,24 @@ impl Waiter {
         earlier.or_else(|| (order.on_lanes.get(&self.number) == Some(&true)).then_some(0))
     }
 
-    /// This read has to wait at the barrier, so the next ones of its kind must not run at once.
+    /// Records that this read waits for a read index, so that the session's later reads wait too.
     pub(crate) fn take_detour(&self) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         order.detour = order.detour.max(Some(self.number));
     }
 
-    /// True while an earlier read is on a [detour](Waiter::take_detour).
+    /// True while an earlier read [waits for a read index](Waiter::take_detour) that it usually
+    /// skips.
     #[inline]
     pub(crate) fn follows_detour(&self) -> bool {
         self.pipeline.0.borrow().read_order.detour.is_some()
     }
 
-    /// This read is queued for the leader.
+    /// Records that this read is queued for forwarding to the leader.
     pub(crate) fn pass_on(&self) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
-        // If it still counted as parked, later reads would be parked for ever, in a busy loop.
+        // If this read still counted as parked, later reads would be parked forever, in a busy
+        // loop.
         order.forget(self.number);
         order.passed.insert(self.number);
     }
@@ -123,7 +125,8 @@ impl Waiter {
         order.passed_index = order.passed_index.max(index);
     }
 
-    /// True if an earlier read was passed on, and may show a newer state than that at `applied`.
+    /// True if an earlier read was forwarded to the leader, and may see a state newer than
+    /// `applied`.
     #[inline]
     pub(crate) fn follows_passed(&self, applied: u64) -> bool {
         let order = &self.pipeline.0.borrow().read_order;
@@ -131,14 +134,14 @@ impl Waiter {
             || (!order.passed.is_empty() && order.passed.first() < Some(&self.number))
     }
 
-    /// True when all earlier commands of its session are answered.
+    /// True when all earlier commands of this session have been answered.
     pub(crate) fn is_next(&self) -> bool {
         let state = self.pipeline.0.borrow();
         let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
         state.answers.iter().take(before).rev().all(Option::is_some)
     }
 
-    /// This read is executed on a lane, on the present state.
+    /// Records that this read now runs on a worker thread, against a view of the current state.
     pub(crate) fn leave_for_lane(&self) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         order.parked.remove(&self.number);
@@ -146,7 +149,7 @@ impl Waiter {
         order.on_lanes.insert(self.number, false);
     }
 
-    /// This read is about to be answered. Keeps its `part` if it may have to be executed again.
+    /// Called before this read is answered. Saves its encoding `part` if it may have to run again.
     #[inline]
     pub(crate) fn keep_part(&self, now_ms: u64, part: &[u8]) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
@@ -156,15 +159,15 @@ impl Waiter {
         }
     }
 
-    /// This read will be executed again when `timestamp_ms` is applied. Returns the later reads
-    /// that were answered already, in order.
+    /// Parks this read until `timestamp_ms` is applied. Discards the replies of the session's later
+    /// reads, and returns those reads in order.
     pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<Retracted> {
         let state = &mut *self.pipeline.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
         order.forget(self.number);
-        // If an earlier read is parked, the reads on lanes were marked as outdated then, and no
-        // read has gone to a lane since.
+        // If an earlier read is parked, the reads on worker threads were marked as outdated then,
+        // and no read has moved to a worker thread since.
         if order.parked.range(..self.number).next().is_none() {
             order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
         }

@@ -16,7 +16,7 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Transaction};
 use super::{CommandKind, Pipeline, Waiter};
 use crate::entry::{Command, Part, Parts};
 
-/// The kept commands of one session, by number.
+/// The commands that one session keeps for resubmission by the router, by command number.
 #[derive(Debug, Default)]
 pub(super) struct Kept(BTreeMap<u64, KeptCommand>);
 

@@ -10,7 +10,8 @@ use quorate_api::audit::Sender;
 pub(super) struct Senders(Vec<(u64, Rc<Sender>)>);
 
 impl Senders {
-    /// `sender` sends the commands from number `next` on. Those before `oldest` are answered.
+    /// Records `sender` for the commands from number `next` on. Drops the senders that are needed
+    /// only for commands before `oldest`, which have been answered.
     pub(super) fn add(&mut self, sender: Sender, oldest: u64, next: u64) {
         self.0.pop_if(|(first, _)| *first == next);
         self.0.push((next, Rc::new(sender)));

@@ -95,7 +95,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
     let reads = [(); 4].map(|()| go(&pipeline, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
-    // It can't take this one before the first is answered, which must not wait for that.
+    // The client can't collect this reply before the first, which must therefore not wait for it.
     drop(second.answer(list, 1));
     assert!(!first.is_behind() && third.is_behind());
     drop((first.answer(Ok(Reply::Nil), 1), third.answer(Ok(Reply::Nil), 1)));
@@ -262,7 +262,7 @@ fn a_placed_read_is_never_unknown() {
     }
 }
 
-/// Reads whose batch was lost, after writes with these answers; whether each may still be executed.
+/// Returns whether each read of a lost batch may still run, after writes with these answers.
 fn may_go_again(answers: &[Result<Reply, Error>]) -> Vec<bool> {
     let pipeline = Pipeline::default();
     let pairs =

@@ -149,14 +149,14 @@ struct Pause {
     submitted_at: Mono,
 }
 
-/// A session's part of the worker state.
+/// The state with which one session retries its commands after an outage.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     /// `None` for the node's own sessions.
     workers: Option<Rc<Workers>>,
     application: Option<Application>,
     job: Option<Job>,
-    /// In the order of the commands' numbers.
+    /// The copies of the unanswered commands, ordered by command number.
     saved: VecDeque<Saved>,
     pause: Option<Pause>,
 }

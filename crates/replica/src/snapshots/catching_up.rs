@@ -30,64 +30,66 @@ use crate::local::Local;
 /// The log is no longer kept for a member that has made no progress for this long. A restart or a
 /// brief partition takes less time.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// A member's speed is compared with the writes over at least this time.
+/// The minimum interval over which a member's replication rate is compared with the write rate.
 const COMPARED_OVER: Duration = Duration::from_secs(10);
 /// A member is too slow when it has fallen this much further behind. A smaller difference may just
 /// be data in transit.
 const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
-/// The leader repeats its findings every `TOLD_EVERY`, and they expire after `BELIEVED_FOR`.
+/// The leader repeats its report on lagging members every `TOLD_EVERY`. A report expires after
+/// `BELIEVED_FOR`.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 const BELIEVED_FOR: Duration = Duration::from_secs(5);
 
-/// How far a member was at one moment.
+/// A member's replication progress at one moment.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Mono,
-    /// The end of the leader's log.
+    /// The leader's last log index.
     last: Index,
     lacked_bytes: u64,
-    /// The bytes of its snapshot that were sent, if more were to follow.
+    /// The snapshot bytes sent to the member, if a transfer still had pieces to send.
     sent_bytes: Option<u64>,
 }
 
-/// Another member, as the leader sees it.
+/// The leader's record of another member's replication progress.
 #[derive(Debug, Default)]
 struct Member {
     needs_after: Index,
-    /// When the member last made progress, had the whole log, or was away.
+    /// When the member last made progress, had the whole log, or was unreachable.
     moved_at: Mono,
     /// When the member last responded without having stalled, or when this node became its leader.
     present_at: Mono,
-    /// It has begun to catch up, so the log is also kept while it is silent.
+    /// True if the member has begun to catch up. The log is then retained even while it is
+    /// unreachable.
     is_catching_up: bool,
-    /// The log should be kept for it, if there is space.
+    /// True if the log should be retained for the member, as far as there is space.
     is_awaited: bool,
     since: Option<Sample>,
-    /// Why it does not gain on the leader.
+    /// The explanation for operators, if the member replicates more slowly than clients write.
     too_slow: Option<String>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchingUp {
     members: BTreeMap<NodeId, Member>,
-    /// The leader's findings, and when they were sent or received.
+    /// The leader's report on members that can't catch up, and when it was sent or received.
     findings: Option<(String, Mono)>,
-    /// The members in the last findings. Only a change of these is logged.
+    /// The members named in the last report. A warning is logged only for a newly named member.
     named: Vec<NodeId>,
     /// The number of results of blocking commands on the last tick.
     blocking_results: u64,
-    /// When that number last changed.
+    /// When `blocking_results` last changed.
     popped_at: Option<Mono>,
 }
 
 impl CatchingUp {
-    /// The members that can't catch up, and why.
+    /// Returns the leader's report on which members can't catch up and why, unless it has expired.
     pub(crate) fn findings(&self, now: Mono) -> Option<String> {
         let (text, at) = self.findings.as_ref()?;
         (now.since(*at) < BELIEVED_FOR).then(|| text.clone())
     }
 
-    /// `from` has sent its findings; an empty text takes them back.
+    /// Stores the report from `from`, if that is the leader. An empty text clears the report.
     pub(crate) fn heard(&mut self, on: &Local, from: NodeId, text: String) {
         if on.leader() == Some(from) {
             self.findings = Some((text, on.now())).filter(|(text, _)| !text.is_empty());
@@ -135,7 +137,8 @@ impl CatchingUp {
         }
     }
 
-    /// Tells all members, because an operator may ask any of them.
+    /// Sends the report on lagging members to all members, because an operator may query any of
+    /// them.
     fn tell(&mut self, on: &Local, reasons: &[(NodeId, String)]) {
         let (now, named) = (on.now(), Vec::from_iter(reasons.iter().map(|(node, _)| *node)));
         let is_due = self.findings.as_ref().is_some_and(|(_, at)| now.since(*at) >= TOLD_EVERY);
@@ -160,8 +163,8 @@ impl CatchingUp {
 }
 
 impl Member {
-    /// Notices that entries which the member was about to get have been cut from the log. A
-    /// snapshot on its way to the member is then given up, because the entries after it are gone.
+    /// Records a failure if compaction has removed entries that the member still needs. A snapshot
+    /// transfer to the member is then aborted, because the entries after the snapshot are gone.
     fn note_lost_log(
         &self,
         on: &Local,
@@ -192,7 +195,7 @@ impl Member {
         self.needs_after = needs_after;
         let is_stalled = now.since(self.moved_at) >= STALLED_AFTER;
         self.is_catching_up = !has_caught_up && (has_moved || (self.is_catching_up && !is_stalled));
-        // The stall timeout of a member that was away starts when it is back.
+        // The stall timeout of an unreachable member starts when the member is reachable again.
         let is_there = active && on.is_reachable(node);
         let is_away = !is_there && !self.is_catching_up;
         if self.is_awaited && is_there {
@@ -252,7 +255,7 @@ impl Member {
         }
     }
 
-    /// Why it does not catch up.
+    /// Returns why the member does not catch up, or `None` if there is no known problem.
     fn reason(
         &self,
         on: &Local,

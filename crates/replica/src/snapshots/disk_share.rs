@@ -24,33 +24,33 @@ use crate::effects::Stop;
 use crate::local::{Local, reserve};
 use crate::memory_share::MemoryShare;
 
-/// After a failure (a full disk) the next attempt waits.
+/// The pause before a snapshot or flush is retried after a failure, such as a full disk.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 /// The pause between two warnings that the disk is too small.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
-/// This fraction of the volume is left for directories and the file system's metadata.
+/// The volume's size divided by this is left for directories and file system metadata.
 const SPARED_PART: u64 = 64;
 /// The log needs space for at least this many segments of the smallest size: one in use, one spare,
-/// and those that a snapshot under way will cut.
+/// and the segments that will be removed when a running snapshot completes.
 const SEGMENTS_MIN: u64 = 6;
-/// The log gets at least this fraction of the state's size. A smaller log would cause a snapshot
+/// The log gets at least the state's size divided by this. A smaller log would cause a snapshot
 /// every few writes.
 const LOG_PART_MIN: u64 = 8;
-/// The log kept for members or the archive may take this many quarters of the log's share of the
-/// volume. With more, writes would have to wait for the log to be cut.
+/// The log retained for lagging members or the archive may use this many quarters of the log's disk
+/// space. With more, writes would have to wait for log compaction.
 const KEPT_QUARTERS: u64 = 3;
-/// The log's index has about this much memory for each entry.
+/// The approximate memory that the log's index uses for each entry.
 const INDEX_BYTES: u64 = 64;
-/// How long growing writes wait for a disk engine to reclaim dead data, before they are refused.
+/// How long writes that add data wait for a disk engine to reclaim dead data before they fail.
 const SPARED_WITHIN: Duration = Duration::from_secs(2);
-/// The volume is divided anew after entries of so many bytes. Large values can fill what was kept
-/// for the next snapshot within one tick.
+/// The division of the volume is recomputed after this many bytes of applied entries. Within one
+/// tick, large values could otherwise fill the space reserved for the next snapshot.
 const DIVIDED_EVERY_BYTES: u64 = 512 * 1024;
 /// The overhead of a snapshot, and of each record in it.
 const HEAD_BYTES: u64 = 64 * 1024;
 const RECORD_BYTES: u64 = 9;
-/// Checksums take at most this fraction of a snapshot.
+/// Checksums take at most the size of a snapshot divided by this.
 const SUMS_PART: u64 = 8 * 1024;
 /// A disk engine needs `FLUSHES_BYTES` to flush its memory, and the size of its files divided by
 /// `MERGED_PART` to merge them. It reclaims dead data by merging all files.
@@ -60,13 +60,13 @@ const MERGED_PART: u64 = 2;
 /// The space that the state needs, besides the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct State {
-    /// Bytes that must be written before the log can be cut.
+    /// The bytes that the next snapshot or flush must write before the log can be compacted.
     next: u64,
-    /// Measured bytes that stay on the disk until then.
+    /// The measured size of the existing files, which stay on disk until `next` is written.
     last: u64,
-    /// Bytes on the disk afterwards.
+    /// The size of the snapshot file that replaces the existing one. 0 for a disk engine.
     then: u64,
-    /// The least that the log should have.
+    /// The minimum disk space for the log.
     log_min: u64,
 }
 
@@ -96,16 +96,16 @@ impl State {
     }
 }
 
-/// Some file systems free a removed file only with their next commit. So a measurement of the
-/// available space counts for between this long and twice this long.
+/// Some file systems free a removed file only at their next commit. So the largest measurement of
+/// the available space remains valid for between one and two times this duration.
 const FREED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The space for log and snapshots, as it was found.
+/// A measurement of the disk space for the log and the snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
-    /// Free bytes.
+    /// The free bytes on the volume.
     pub free: u64,
-    /// Bytes of the log and the snapshots.
+    /// The bytes that the log and the snapshots occupy.
     pub used: u64,
 }
 
@@ -142,7 +142,7 @@ impl Volume {
 pub(crate) struct Division {
     /// The space for the log.
     pub(crate) log_bytes: u64,
-    /// Too little is left for a log.
+    /// True if the state leaves less than the minimum space for the log.
     pub(crate) is_short: bool,
 }
 
@@ -154,21 +154,22 @@ pub(crate) struct DiskShare {
     division: Option<Division>,
     /// The total bytes of applied entries when `division` was computed.
     divided_at_bytes: u64,
-    /// Since when a disk engine, with its dead data, takes too much space.
+    /// Since when the files of a disk engine, including dead data, have been too large for the
+    /// volume.
     spares_since: Option<Mono>,
     is_sparing: bool,
-    /// Since when the log is full, with no cut under way.
+    /// Since when the log has been full with no snapshot in progress that would allow compaction.
     pub(super) uncut_since: Option<Mono>,
     pub(super) is_stuck: bool,
-    /// When a snapshot that frees little was last forced, so that the log could be cut.
+    /// When a snapshot that frees little space was last forced so that the log could be compacted.
     pub(super) forced_at: Option<Mono>,
     /// When the leader's snapshot was last refused because there was no space for it.
     pub(super) no_space_at: Option<Mono>,
-    /// Members need the log after this entry: see [`super::catching_up`].
+    /// Lagging members need the entries after this index: see [`super::catching_up`].
     pub(super) kept_after: Option<Index>,
-    /// The archive lacks the entries after this one.
+    /// The last archived index. Later entries are retained for the log archive.
     pub(crate) archived: Option<Index>,
-    /// The last cut kept more of the log than usual, because of `kept_after` or `archived`.
+    /// True if `kept_after` or `archived` made the last compaction retain more entries than usual.
     is_cut_short: bool,
     /// Members that report a full disk.
     pub(crate) full_members: BTreeSet<NodeId>,
@@ -182,7 +183,7 @@ impl DiskShare {
         disk_share
     }
 
-    /// `engine_bytes` is the size of the engine's files.
+    /// Records a measurement of the volume. `engine_bytes` is the size of the engine's files.
     pub(crate) fn note(&mut self, measured: Measured, engine_bytes: u64, now: Mono) {
         self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
         self.free = Some(measured.free);
@@ -198,7 +199,8 @@ impl DiskShare {
         self.division.map_or(u64::MAX, |division| division.log_bytes)
     }
 
-    /// True when the state leaves too little space for a log, or for the snapshot that cuts it.
+    /// True when the state leaves too little disk space for the log, or for the snapshot that log
+    /// compaction requires.
     pub(crate) fn is_short(&self) -> bool {
         self.is_stuck || (self.takes_too_much() && !self.is_sparing)
     }
@@ -208,12 +210,12 @@ impl DiskShare {
         self.division.is_some_and(|division| division.is_short)
     }
 
-    /// True when there may be enough space in a moment: writes wait.
+    /// True while writes wait briefly for the disk engine to reclaim space.
     pub(crate) fn is_sparing(&self) -> bool {
         self.is_sparing
     }
 
-    /// True when much was applied since the volume was divided.
+    /// True when so many bytes of entries were applied that the division must be recomputed.
     pub(crate) fn is_outdated(&self, entry_bytes: u64) -> bool {
         entry_bytes.abs_diff(self.divided_at_bytes) >= DIVIDED_EVERY_BYTES
     }
@@ -231,11 +233,12 @@ pub(super) fn snapshot_bytes(stats: &EngineStats) -> u64 {
     records + records / SUMS_PART + HEAD_BYTES
 }
 
-/// The space on the disks.
+/// Disk space accounting and log compaction.
 impl Local {
-    /// Divides the volume anew. `state` gets the engine's figures, the volume and the smallest log.
+    /// Recomputes how the volume is divided between the state and the log. `state` computes the
+    /// state's needs from the engine's statistics, the volume's size and the minimum log size.
     pub(super) fn divide_volume(&mut self, state: impl FnOnce(&EngineStats, u64, u64) -> State) {
-        // A shard's part grows with its data, which may double before the next measurement.
+        // A shard's part of the volume grows with its data, which may double between measurements.
         if let Some(part) = self.memory_share.as_ref().and_then(MemoryShare::volume) {
             self.disk_share.note(part, 0, self.now());
         }
@@ -266,13 +269,13 @@ impl Local {
         }
     }
 
-    /// The space of its share that the state leaves for the log.
+    /// Returns the part of this replica's disk space that the state leaves for the log.
     pub fn log_bytes_max(&self) -> u64 {
         self.disk_share.log_bytes()
     }
 
-    /// True when this node's disk has no space for another entry, neither its clients' nor the
-    /// leader's, or for the state that the leader sends.
+    /// True when this node's disk has no space for another entry, whether from its own clients or
+    /// from the leader, or for the leader's snapshot.
     pub fn lacks_space(&self) -> bool {
         self.is_engine_full()
             || self.group().is_some_and(Group::lacks_space)
@@ -284,7 +287,7 @@ impl Local {
         self.is_engine_full() || self.log.borrow().is_stuck()
     }
 
-    /// True when the engine can't take more because the disk is full.
+    /// True when the engine accepts no more writes because the disk is full.
     pub(crate) fn is_engine_full(&self) -> bool {
         !self.machine.has_space() && self.keyspace().engine().stats().disk_full
     }
@@ -308,14 +311,15 @@ impl Local {
         without > 0 && voters.len() - without <= voters.len() / 2
     }
 
-    /// The most bytes of log that are kept for a member or the archive, and the most entries.
+    /// Returns the limits, in bytes and in entries, on the log retained for a member or the
+    /// archive.
     pub fn log_kept_max(&self) -> (u64, u64) {
         let entries =
             self.settings.share.of_u64(reserve(self.settings.max_memory_bytes)) / INDEX_BYTES;
         (self.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
     }
 
-    /// True when there is space for the log after `index`.
+    /// True when the entries after `index` are within the limits for the retained log.
     pub(super) fn can_keep(&self, index: Index) -> bool {
         let (bytes_max, entries_max) = self.log_kept_max();
         self.group().is_some_and(|group| {
@@ -324,8 +328,8 @@ impl Local {
         })
     }
 
-    /// The log after this entry stays for the archive. Beyond its space it is cut as usual, because
-    /// writes never wait for the archive.
+    /// Returns the index after which entries are retained for the archive. Returns `None` if those
+    /// entries exceed the retention limits, because writes never wait for the archive.
     fn kept_for_archive(&self) -> Option<Index> {
         let after = self.disk_share.archived?.max(self.group()?.first().prev());
         (self.can_keep(after) && !planted::is(Planted::LogCutBeforeArchive)).then_some(after)
@@ -347,8 +351,8 @@ impl Local {
         }
     }
 
-    /// The state is durable up to `index`: cuts the log, except for what lagging members or the
-    /// archive may need.
+    /// Compacts the log after the state has become durable up to `index`. Retains the entries that
+    /// lagging members or the archive may need.
     pub(super) fn cut_log(&mut self, index: Index) -> Result<(), Stop> {
         let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
         let kept = self.disk_share.kept_after.into_iter().chain(self.kept_for_archive());
@@ -356,7 +360,7 @@ impl Local {
         let usual = group.cut_before(index, self.settings.entries_kept, bytes_kept);
         let cut = kept.fold(usual, Index::min);
         self.disk_share.is_cut_short = cut < usual;
-        // Each cut costs a sync, and only whole segments are removed.
+        // Each compaction costs a sync, and removes only whole segments.
         let freed = group.log_bytes_since(Index(0)).saturating_sub(group.log_bytes_since(cut));
         if cut < usual && freed < self.log.borrow().usual_bytes() {
             return Ok(());
@@ -364,7 +368,7 @@ impl Local {
         group.compact(cut).map_err(|error| Stop(error.to_string()))
     }
 
-    /// The place of the applied state in the log.
+    /// Returns the index, term and configuration of the applied state.
     pub(super) fn present_mark(&self) -> Option<SnapshotMark> {
         let (index, configuration) = (self.applied(), self.configuration().clone());
         Some(SnapshotMark { index, term: self.group()?.term_at(index)?, configuration })

@@ -14,11 +14,11 @@ use super::planted::misread;
 /// A state read from a snapshot.
 #[derive(Debug)]
 pub struct Restored {
-    /// The place in the log that it stands for.
+    /// The log position and configuration that the snapshot represents.
     pub mark: SnapshotMark,
-    /// Its keys.
+    /// The restored data.
     pub keyspace: Keyspace,
-    /// The size of its file; 0 if it has none.
+    /// The size of the snapshot file, or 0 if the state was not read from a file.
     pub bytes: u64,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn write(
     Ok(bytes)
 }
 
-/// Reads a snapshot file from end to end and checks its bytes, not what they mean.
+/// Reads a whole snapshot file and verifies its checksums, without decoding the records.
 pub(super) fn check(store: &SnapshotStore, index: Index) -> Result<(), SnapshotError> {
     let read = || {
         let mut reader = store.reader(&store.path(index))?;
@@ -62,7 +62,7 @@ pub(super) fn check(store: &SnapshotStore, index: Index) -> Result<(), SnapshotE
     read().or_else(|error| if store.newest()? > Some(index) { Ok(()) } else { Err(error) })
 }
 
-/// Reads a snapshot file into `engine`, a fresh one, checking everything.
+/// Reads a snapshot file into the empty `engine`, and verifies both checksums and content.
 pub fn read(
     store: &SnapshotStore,
     path: &std::path::Path,
@@ -71,10 +71,10 @@ pub fn read(
     read_telling(store, path, engine, &mut |_, _| ())
 }
 
-/// As [`read`], and reports the bytes read and the total to `tell`.
+/// Like [`read`], but reports progress by calling `tell` with the bytes read and the total.
 ///
 /// # Errors
-/// It is damaged, or can't be read.
+/// The file is damaged or can't be read.
 pub fn read_telling(
     store: &SnapshotStore,
     path: &std::path::Path,
@@ -98,20 +98,20 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Starts to load the file at `path` into `engine`, a fresh one.
+    /// Starts to load the file at `path` into the empty `engine`.
     pub fn new(path: &std::path::Path, engine: Box<dyn Engine>) -> Self {
         Self { file: path.display().to_string(), restore: Restore::new(engine) }
     }
 
-    /// Takes the next chunk.
+    /// Loads the next chunk of the snapshot into the engine.
     ///
     /// # Errors
-    /// It is damaged, or the engine failed.
+    /// The chunk is damaged, or the engine failed.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), SnapshotError> {
         self.restore.feed(chunk).map_err(|error| malformed(self.file.clone(), error))
     }
 
-    /// The memory that the state takes so far.
+    /// Returns the memory that the partially loaded state uses.
     pub(super) fn memory_bytes(&self) -> u64 {
         self.restore.memory_bytes()
     }
@@ -148,7 +148,8 @@ fn malformed(file: String, error: RestoreError) -> SnapshotError {
     }
 }
 
-/// The note beside a sealed state: its place in the log.
+/// Encodes the log index and term of `mark` as the note that an engine stores with a complete
+/// state.
 pub fn note_of(mark: &SnapshotMark) -> Vec<u8> {
     let mut note = Vec::new();
     put_varint(&mut note, mark.index.0);
@@ -156,7 +157,7 @@ pub fn note_of(mark: &SnapshotMark) -> Vec<u8> {
     note
 }
 
-/// The index and term in a note.
+/// Decodes the log index and term from a note that [`note_of`] has encoded.
 pub fn place_of(note: &[u8]) -> Result<(Index, Term), DecodeError> {
     let mut reader = Reader::new(Bytes::copy_from_slice(note));
     let place = (Index(reader.varint()?), Term(reader.varint()?));
@@ -178,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// Its device fails every batch like this.
+    /// An engine that fails every write batch with the given kind of I/O error.
     struct Failing(MemoryEngine, ErrorKind);
 
     impl Reader for Failing {

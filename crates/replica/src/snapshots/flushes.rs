@@ -11,33 +11,34 @@ use crate::effects::Stop;
 use crate::local::Local;
 use crate::snapshots::disk_share::RETRY;
 
-/// The engine flushes when the log that a start would replay reaches this fraction of
-/// `snapshot_log_bytes`. Flushing earlier makes starts faster, but merging the many small runs
-/// costs much processor time.
+/// The engine flushes when the log that a restart would replay exceeds `snapshot_log_bytes` divided
+/// by this. Flushing earlier makes restarts faster, but merging the many small sorted runs costs
+/// much CPU time.
 const REPLAYED_SHARE: u64 = 2;
 
 /// Flushing for fewer bytes of log than this is not worth the syncs.
 const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 
-/// How often the engine looks for space to give back.
+/// How often the engine checks for disk space that it can reclaim.
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Flushes {
-    /// The configurations after each change of members, back to the durable index.
+    /// The Raft configuration after each membership change that the engine has not yet made
+    /// durable.
     pub(super) configurations: VecDeque<(Index, Configuration)>,
     pub(super) durable: Index,
     /// The applied index at the last request for a flush.
     checkpoint: Index,
-    /// When a full disk is tried again.
+    /// The earliest time at which a flush is retried on a full disk.
     retry_at: Mono,
-    /// When the engine was last asked to tidy up.
+    /// When the engine was last asked to reclaim disk space.
     tidied_at: Option<Mono>,
     pub(super) replay: Replay,
 }
 
 impl Flushes {
-    /// Cuts the log if more of the state has become durable.
+    /// Compacts the Raft log if the engine's durable index has advanced.
     pub(super) fn engine_worked(&mut self, on: &mut Local) -> Result<(), Stop> {
         let index = Index(on.keyspace().engine().durable_applied());
         if index <= self.durable {
@@ -56,8 +57,9 @@ impl Flushes {
         Ok(())
     }
 
-    /// On each tick: flushes if the log has grown, offers the present state to a follower that
-    /// needs it, and retries a full disk. `is_busy`: the engine is on a lane.
+    /// On each tick: flushes if the log has grown, offers the current state to a follower that
+    /// needs a snapshot, and retries after a full disk. `is_busy` is true while a worker thread is
+    /// applying entries to the engine.
     pub(super) fn on_tick(&mut self, on: &mut Local, is_busy: bool) -> Result<(), Stop> {
         on.cut_what_is_kept(self.durable)?;
         let (now, full) = (on.now(), on.keyspace().engine().stats().disk_full);
@@ -65,7 +67,7 @@ impl Flushes {
         // Entries that the running flush covers are no reason for another flush.
         let log_bytes = group.log_bytes_since(self.durable.max(self.checkpoint));
         let pauses = !is_busy && full && now < self.retry_at;
-        // The follower gets a view, which need not be durable.
+        // The follower is sent a view of the current state, so no flush is needed first.
         if group.take_snapshot_wanted()
             && !pauses
             && let Some(mark) = on.present_mark()

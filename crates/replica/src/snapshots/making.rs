@@ -16,10 +16,11 @@ use crate::jobs::Job;
 use crate::local::Local;
 use crate::snapshots::disk_share::{RETRY, snapshot_bytes};
 
-/// On a full disk, a snapshot is worth writing if it frees this fraction of its own size.
+/// On a full disk, a snapshot is worth writing if it frees more than its size divided by this.
 const WORTH_PART: u64 = 16;
 
-/// How long a full log may take to get space after a cut: removing segments takes a few syncs.
+/// How long a full log may take to regain space after compaction. Removing segments takes a few
+/// syncs.
 const CUT_WITHIN: Duration = Duration::from_millis(500);
 
 /// The shortest pause between forced snapshots, which free little space.
@@ -35,15 +36,15 @@ struct Failed {
 
 pub(crate) struct SnapshotFiles {
     pub(super) store: SnapshotStore,
-    /// The size of the state that is being written.
+    /// The size of the state that is being written to a snapshot, or `None` if none is.
     making: Option<u64>,
     pace: Pace,
     failed: Option<Failed>,
-    /// When our own newest file was read again last.
+    /// When the last check of this node's newest snapshot file for damage began.
     checked_at: Option<Mono>,
-    /// Our own file of this index is damaged.
+    /// The index of a snapshot file of this node that was found to be damaged.
     damaged: Option<Index>,
-    /// The size of the newest file.
+    /// The size of the newest snapshot file.
     pub(crate) bytes: u64,
     pub(crate) made: u64,
     pub(super) replay: Replay,
@@ -61,16 +62,16 @@ impl SnapshotFiles {
         self.failed.as_ref().map(|failed| failed.why.as_str())
     }
 
-    /// On each tick: makes a snapshot when the log has grown. `is_refused`: a member has refused
-    /// the last one.
+    /// On each tick: starts a snapshot if the log has grown enough. `is_refused` is true if a
+    /// member has just refused a snapshot from this node.
     pub(super) fn on_tick(&mut self, on: &mut Local, is_refused: bool) -> Result<(), Stop> {
         let now = on.now();
         let Some(group) = &mut on.group else { return Ok(()) };
         let wanted = group.take_snapshot_wanted();
         let since = group.snapshot().map_or(Index(0), |mark| mark.index);
         let log_bytes = group.log_bytes_since(since);
-        // While the log is replayed it is always longer than the state, so one snapshot would
-        // follow the other and slow the start down.
+        // During replay at startup, the log is always larger than the state, so back-to-back
+        // snapshots would slow down the startup.
         let is_replayed = on.machine.applied() >= group.committed_at_start();
         on.cut_what_is_kept(since)?;
         let stats = on.keyspace().engine().stats();
@@ -80,8 +81,8 @@ impl SnapshotFiles {
         let has_grown = log_bytes.max(self.replay.bytes()) > usual_bytes.max(state_bytes)
             || self.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
-        // A snapshot that does not fit fills the disk while it is tried. (The superuser has
-        // reserved space that is not reported.)
+        // A snapshot that does not fit fills the disk during each attempt, so retry less often. It
+        // may still fit, because the superuser has reserved space that is not reported as free.
         let lacks_space = on.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats));
         let pause = if lacks_space { 12 * RETRY } else { RETRY };
         let failed = self.failed.as_ref();
@@ -98,7 +99,7 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Freezes the state and writes it to a file, off this thread.
+    /// Takes a view of the state, and writes it to a snapshot file on a worker thread.
     pub(crate) fn make(&mut self, on: &mut Local) {
         let index = on.applied();
         let Some(group) = &on.group else { return };
@@ -159,8 +160,9 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Checks our snapshot file on a lane, after a member has refused it or we could not read it.
-    /// Checks are limited in rate, because a member with a full disk refuses every snapshot.
+    /// Verifies this node's snapshot file on a worker thread, after a member has refused the file
+    /// or reading it has failed. Checks are rate-limited, because a member with a full disk refuses
+    /// every snapshot.
     pub(crate) fn check(&mut self, on: &Local) {
         let now = on.now();
         let Some(index) = on.group().and_then(Group::snapshot).map(|mark| mark.index) else {
@@ -175,7 +177,8 @@ impl SnapshotFiles {
         on.jobs.run(&*on.lanes.old_entries, check);
     }
 
-    /// Our file was checked. If it is damaged, a new one is made from the state in memory.
+    /// Handles the result of a file check. Replaces a damaged file with a new snapshot of the
+    /// state.
     pub(crate) fn checked(
         &mut self,
         on: &mut Local,
@@ -197,8 +200,8 @@ impl SnapshotFiles {
         let next = snapshot_bytes(&on.keyspace().engine().stats());
         let shrunk = self.bytes.saturating_sub(next);
         let is_worth_it = log_bytes + shrunk > next / WORTH_PART;
-        // The leader's snapshot may fit once the member's log is cut, or once it is made anew
-        // without the data that were deleted.
+        // A refused snapshot may fit once the receiving member has compacted its log, or once the
+        // leader has recreated the snapshot without data that has since been deleted.
         let helps_transfer =
             on.disk_share.has_refused_snapshot(now) || (is_refused && shrunk > next / WORTH_PART);
         let (log, disk_share) = (on.log.borrow(), &mut on.disk_share);
@@ -208,7 +211,8 @@ impl SnapshotFiles {
                 || disk_share.is_short()
                 || helps_transfer;
         }
-        // Entries that the leader has appended are waiting, and block all later ones.
+        // The snapshot frees little, but force it if the log stays full: entries that the leader
+        // has already appended are waiting for space, and block all later entries.
         let waits = disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
         let due = waits && disk_share.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
         if due {
@@ -217,12 +221,14 @@ impl SnapshotFiles {
         due
     }
 
-    /// On each tick, after deciding whether to make a snapshot.
+    /// Records whether the log stays full although no snapshot is in progress. Called on each tick,
+    /// after the decision whether to start a snapshot.
     fn note_whether_stuck(&self, on: &mut Local) {
         let (now, disk_share) = (on.now(), &mut on.disk_share);
         let is_uncut = self.making.is_none() && on.log.borrow().is_limited();
         disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
-        // A log that was just cut will have space in a moment, so writes wait.
+        // A log that was just compacted will have space in a moment, so writes wait and do not
+        // fail.
         disk_share.is_stuck =
             disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
     }

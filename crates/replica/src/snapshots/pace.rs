@@ -9,29 +9,29 @@ use std::time::Duration;
 
 use quorate_env::Mono;
 
-/// The log grows slowly if it gets at most [`CALM_BYTES`] in this time.
+/// The log counts as growing slowly if it grows by at most [`CALM_BYTES`] in this time.
 const WINDOW: Duration = Duration::from_millis(250);
 const CALM_BYTES: u64 = 1024 * 1024;
-/// Early snapshots take at most this fraction of the time.
+/// Early snapshots may take at most the elapsed time divided by this.
 const TIME_PART: u32 = 20;
-/// The log must have this fraction of the state's size, which limits what is written to the disk.
+/// An early snapshot requires a log larger than the state divided by this, to limit disk writes.
 const STATE_PART: u64 = 16;
-/// The log must also have this fraction of the size at which a small state gets its snapshot.
+/// An early snapshot also requires a log larger than `Sizes::usual_bytes` divided by this.
 const USUAL_PART: u64 = 4;
 
 /// The sizes that decide whether an early snapshot is due.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
-    /// The log since the last snapshot.
+    /// The size of the log since the last snapshot.
     pub(super) log_bytes: u64,
     pub(super) state_bytes: u64,
-    /// The log at which a small state gets a snapshot.
+    /// The log size that triggers an ordinary snapshot of a small state.
     pub(super) usual_bytes: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// When the present window began, and the size of the log then.
+    /// When the current measurement interval began, and the size of the log at that time.
     window: (Mono, u64),
     began_at: Mono,
     rests_until: Mono,
@@ -51,12 +51,12 @@ impl Pace {
             && now >= self.rests_until
     }
 
-    /// A snapshot is begun, for whatever reason.
+    /// Records the start of any snapshot, early or not.
     pub(super) fn begin(&mut self, now: Mono) {
         self.began_at = now;
     }
 
-    /// The snapshot has ended. Early snapshots pause in proportion to the time that it took.
+    /// Records the end of a snapshot, and pauses early snapshots in proportion to its duration.
     pub(super) fn end(&mut self, now: Mono) {
         self.rests_until = self.began_at + now.since(self.began_at).saturating_mul(TIME_PART);
     }
@@ -68,7 +68,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// The seconds in which snapshots begin, in ten minutes. Each takes three seconds.
+    /// Simulates ten minutes, and returns the start times of early snapshots, which take 3 s each.
     fn snapshots(state_bytes: u64, mut log_bytes: u64, bytes_per_second: u64) -> Vec<u64> {
         let (mut pace, mut begun) = (Pace::default(), Vec::new());
         for window in 1..2400 {

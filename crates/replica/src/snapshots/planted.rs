@@ -6,7 +6,7 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{EngineError, MemoryEngine};
 use quorate_keyspace::Keyspace;
 
-/// Records, by key.
+/// The engine records of a state, by key.
 type Records = std::collections::BTreeMap<Vec<u8>, Bytes>;
 
 fn records_of(states: &[&Keyspace]) -> Result<Records, EngineError> {
@@ -30,7 +30,7 @@ fn keyspace_of(records: Records, applied: u64) -> Result<Keyspace, EngineError> 
     Keyspace::open(Box::new(engine))
 }
 
-/// Keeps the old state's records that the new state lacks.
+/// Returns the `new` state plus the records that exist only in the `old` state.
 pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, EngineError> {
     keyspace_of(records_of(&[old, new])?, new.applied())
 }

@@ -28,25 +28,25 @@ use crate::snapshots::{Durability, REPORTS_FORMAT};
 /// A transfer is abandoned after this long without a piece. Its sender has a shorter timeout, so it
 /// has given up by then.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
-/// The sender hears this often that a long transfer is still worked on.
+/// How often the receiver tells the sender that it is still processing a long transfer.
 const REPORTED_EVERY: Duration = Duration::from_secs(10);
 
 const NO_SPACE: &str = "it does not fit on the disk together with this node's own state. Delete \
     data, enlarge the volume, or replace this member by an empty one";
 
 fn lock(receiver: &Mutex<Receiver<Landing>>) -> MutexGuard<'_, Receiver<Landing>> {
-    // A lane runs one job at a time; a panic in one stops the process.
+    // The worker thread runs one job at a time, and a panic in a job stops the process.
     receiver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The last answer to a sender.
+/// The most recent response that told a sender whether its snapshot has arrived.
 struct Answer {
     to: NodeId,
     transfer: u64,
     arrived: bool,
-    /// The answer could not be sent, or the link went down afterwards.
+    /// True if the response could not be sent, or the link went down afterwards.
     is_lost: bool,
-    /// The end of our log at the time of the answer.
+    /// This node's last log index, or that of the received snapshot, at the time of the response.
     end: Index,
 }
 
@@ -54,7 +54,7 @@ struct Answer {
 struct Incoming {
     from: NodeId,
     transfer: u64,
-    /// When a piece last came, or was worked on.
+    /// When a piece of this transfer was last received or processed.
     active_at: Mono,
     reported_at: Mono,
 }
@@ -65,7 +65,7 @@ pub(crate) struct SnapshotReceiver {
     incoming: Option<Incoming>,
     /// The received bytes of the incoming snapshot, and its size if known.
     pub(crate) arriving: Option<(u64, Option<u64>)>,
-    /// The state that was offered to Raft.
+    /// The received state that was offered to Raft, and is waiting to be installed.
     restored: Option<Box<Restored>>,
     answer: Option<Answer>,
     pub(crate) installed: u64,
@@ -81,8 +81,8 @@ impl SnapshotReceiver {
         Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
-    /// Queues a piece from the leader for the lane. Returns true if it was queued, and then
-    /// [`Job::PieceTaken`] follows.
+    /// Queues a snapshot piece from the leader for the worker thread. Returns true if the piece was
+    /// queued, in which case [`Job::PieceTaken`] follows.
     pub(crate) fn take_piece(&mut self, on: &Local, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
         let piece = match Piece::decode(payload) {
@@ -99,7 +99,7 @@ impl SnapshotReceiver {
         if on.group.as_ref().is_none_or(|group| piece.term < group.term()) {
             return false;
         }
-        // The sender of a view knows its length only at the end.
+        // A sender that encodes the snapshot during the transfer knows its size only at the end.
         let total_bytes = Some(piece.total_bytes).filter(|total| *total < u64::MAX);
         self.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
         let receiver = Arc::clone(&self.receiver);
@@ -111,8 +111,8 @@ impl SnapshotReceiver {
         on.lanes.snapshot_receive.submit(Box::new(move || {
             let taken = lock(&receiver).take(from, &piece, || site.open());
             drop(piece);
-            // Report the piece before restoring, so that pieces of the next snapshot are let in
-            // meanwhile.
+            // Report the piece before restoring the state, so that the node accepts pieces of the
+            // next snapshot meanwhile.
             jobs.tell(Job::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, landing)| {
@@ -123,9 +123,9 @@ impl SnapshotReceiver {
         true
     }
 
-    /// The sender asks how far `transfer` has got.
+    /// Responds to the sender's request for the number of bytes of `transfer` that have arrived.
     pub(crate) fn asked(&self, on: &Local, from: NodeId, transfer: u64) {
-        // Pieces still wait for the lane. The sender asks again.
+        // Pieces are still queued for the worker thread. The sender will repeat its request.
         if Arc::strong_count(&self.receiver) > 1 {
             return;
         }
@@ -136,14 +136,14 @@ impl SnapshotReceiver {
         });
     }
 
-    /// On each tick: tells the sender that the work goes on, because a large state takes long to
-    /// restore. Also frees the space of a partial snapshot whose sender has gone: the next leader
-    /// may send entries instead, so no new snapshot would replace it.
+    /// On each tick: tells the sender that the transfer is still being processed, because a large
+    /// state takes long to restore. Also discards a partial snapshot whose sender has gone: the
+    /// next leader may send entries instead, so no new snapshot would replace the partial one.
     pub(crate) fn on_tick(&mut self, on: &Local) {
         self.repeat_lost_answer(on);
         let now = on.now();
         let Some(incoming) = &mut self.incoming else { return };
-        // Each job on the lane holds a reference to the receiver. Slow jobs hold back further
+        // Each queued or running job holds a reference to the receiver. Slow jobs delay further
         // pieces, so the transfer counts as active while there is a job.
         if Arc::strong_count(&self.receiver) > 1 {
             incoming.active_at = now;
@@ -161,8 +161,8 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Sends the last answer again if it may be lost. Without it the sender sends nothing to this
-    /// node until the transfer times out.
+    /// Resends the response to the last transfer if it may have been lost. Without the response,
+    /// the sender sends nothing to this node until the transfer times out.
     fn repeat_lost_answer(&mut self, on: &Local) {
         let Some(answer) = self.answer.as_mut().filter(|answer| answer.is_lost) else {
             return;
@@ -173,7 +173,7 @@ impl SnapshotReceiver {
             !on.links.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, &encode);
     }
 
-    /// The last answer to `node` may not have arrived.
+    /// Marks the last response to `node` as possibly lost, so that the next tick resends it.
     pub(crate) fn doubt_answer(&mut self, on: &Local, node: NodeId) {
         let end = log_end(on);
         // A leader that sends later entries has received the answer.
@@ -183,7 +183,8 @@ impl SnapshotReceiver {
         }
     }
 
-    /// A transfer has ended. If the disk is too full for it, this node counts as full.
+    /// Handles the result of a transfer, and responds to the sender. If the snapshot did not fit on
+    /// the disk, this node reports its disk as full.
     pub(crate) fn received(
         &mut self,
         on: &mut Local,
@@ -222,8 +223,8 @@ impl SnapshotReceiver {
         self.repeat_lost_answer(on);
     }
 
-    /// Offers a received state to Raft, which may decline it because our log has caught up
-    /// meanwhile. Either way its file stays as the newest snapshot, because it holds committed
+    /// Offers a received state to Raft, which may decline it because this node's log has caught up
+    /// meanwhile. In both cases the file remains the newest snapshot, because it holds committed
     /// state.
     fn offer_restored(&mut self, on: &mut Local, arrival: &Arrival, restored: Box<Restored>) {
         let mark = restored.mark.clone();
@@ -262,15 +263,17 @@ fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
     }
 }
 
-/// The most memory that a received state may take: as much as writes could grow this node's own
-/// state to. With more, the process would probably be killed again and again, and nobody would
-/// learn why.
+/// Returns the memory limit for a received state: the size to which writes could grow this node's
+/// own state. A larger state would probably get the process killed repeatedly, with no message that
+/// explains why.
 fn memory_max(on: &Local) -> u64 {
     let others = on.memory_share.as_ref().map_or(0, MemoryShare::others_data);
     memory_max_beside(others, on.own_memory_limit(), on.keyspace().used_bytes())
 }
 
-/// The reserve is that of the whole process. The `others` alone may have reached its `limit`.
+/// Returns the limit for a received state if the other replicas of the process use `others` bytes.
+/// The reserve is computed from the `limit` of the whole process. The other replicas alone may have
+/// reached that limit, so the current size `own` is always allowed.
 fn memory_max_beside(others: u64, limit: u64, own: u64) -> u64 {
     memory_max_at(limit).saturating_sub(others).max(memory_max_at(own))
 }
@@ -291,7 +294,7 @@ fn log_end(on: &Local) -> Index {
 fn give_up(on: &Local, restored: Option<Box<Restored>>) {
     let Some(mut restored) = restored else { return };
     restored.keyspace.engine_mut().retire();
-    // Freeing a large state takes long: not on this thread.
+    // Freeing a large state takes long, so do it on a worker thread.
     on.lanes.snapshot_make.submit(Box::new(move || drop(restored)));
 }
 
@@ -302,7 +305,7 @@ mod tests {
     #[test]
     fn a_full_store_of_a_version_that_rounds_nothing_up_is_taken() {
         let limit: u64 = 4 << 30;
-        // A value of 4 KiB and its head take the allocator's next size.
+        // A value of 4 KiB plus its header is rounded up to the allocator's next size class.
         assert!(memory_max_at(limit) > limit / 4096 * 5120);
         assert!(memory_max_at(limit) < limit / 2 * 3);
         assert_eq!(memory_max_at(u64::MAX), u64::MAX);

@@ -23,18 +23,18 @@ use crate::snapshots::Durability;
 use crate::snapshots::source::{ReadPiece, Source, Unreadable};
 use crate::snapshots::window::Window;
 
-/// A transfer has failed if no piece is sent for so long, and the receiver does not say that it is
-/// at work.
+/// A transfer fails if, for this long, no piece is sent and the receiver does not report that it is
+/// still processing the snapshot.
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// From this cluster format on, a receiver says how far it has got.
+/// From this cluster format on, a receiver reports its offset, so that a transfer can resume.
 const RESUME_FORMAT: u64 = 4;
-/// After a broken link, the receiver is asked this often until it answers.
+/// After a link failure, the sender requests the receiver's offset this often until it responds.
 const ASKED_EVERY: Duration = Duration::from_millis(500);
 
-/// A snapshot on its way to a member.
+/// A snapshot transfer to one member.
 struct Sending {
     to: NodeId,
     mark: SnapshotMark,
@@ -43,17 +43,18 @@ struct Sending {
     reading: bool,
     is_all_read: bool,
     window: Window,
-    /// The link has broken: when to ask the receiver how far it has got.
+    /// When to request the receiver's offset next. Set only while a link failure pauses the
+    /// transfer.
     asks_at: Option<Mono>,
     /// The offset that the receiver reported at the last resume.
     resumed_from: u64,
     progressed_at: Mono,
-    /// Why the receiver is about to refuse it.
+    /// The reason that the receiver has reported ahead of refusing the snapshot.
     refusal: Option<String>,
 }
 
 impl Sending {
-    /// Sends the pieces that were read, while the link takes them.
+    /// Sends the pieces that have been read, until the link is busy or fails.
     fn send_pieces(&mut self, on: &Local) {
         let (to, index, transfer) = (self.to, self.mark.index, self.transfer);
         while self.asks_at.is_none()
@@ -76,7 +77,7 @@ impl Sending {
     }
 }
 
-/// What has gone wrong since a member last got a snapshot or had caught up.
+/// The failed transfers to a member since it last received a snapshot or caught up.
 #[derive(Default)]
 pub(super) struct Failure {
     /// The reason to show to operators. `None` after a single broken transfer, which needs no
@@ -89,15 +90,16 @@ pub(super) struct Failure {
 #[derive(Default)]
 pub(crate) struct SnapshotSender {
     sending: Vec<Sending>,
-    /// Members that have refused a snapshot, and when to tell Raft.
+    /// The members whose transfer was refused or aborted, and when to report the failure to Raft.
     pub(super) refused: Vec<(NodeId, Mono)>,
     pub(super) failures: BTreeMap<NodeId, Failure>,
-    /// Transfers since the start.
+    /// The number of transfers that this replica has started.
     pub(crate) begun: u64,
 }
 
 impl SnapshotSender {
-    /// Leadership is lost: the next leader sends its own.
+    /// Drops all transfers when this node loses leadership. The next leader sends its own
+    /// snapshots.
     pub(crate) fn stop(&mut self) {
         self.sending.clear();
         self.refused.clear();
@@ -112,7 +114,7 @@ impl SnapshotSender {
         self.sending.iter().any(|sending| sending.to == node)
     }
 
-    /// The bytes that were sent to `node`, while more are to follow.
+    /// Returns the bytes sent to `node` so far, or `None` unless more pieces remain to be read.
     pub(super) fn sent_bytes(&self, node: NodeId) -> Option<u64> {
         let sending = self.sending.iter().find(|it| it.to == node && !it.is_all_read)?;
         Some(sending.window.end())
@@ -129,16 +131,16 @@ impl SnapshotSender {
         self.failures.entry(to).or_default().why = Some(why);
     }
 
-    /// On each tick: gives up transfers that are stuck, and reports refusals to Raft after a pause.
-    /// Raft would send the next snapshot at once, and a full disk would still be full.
+    /// On each tick: aborts stalled transfers, and reports refusals to Raft after a pause. Without
+    /// the pause, Raft would send the next snapshot at once, to a disk that is still full.
     pub(crate) fn on_tick(&mut self, on: &mut Local) {
         let now = on.now();
         while let Some(failed) = self.sending.iter().find(|it| it.has_failed(on)) {
             self.break_off(on, failed.to);
         }
         for Sending { to, transfer, asks_at, .. } in &mut self.sending {
-            // Ask on the link that carries the pieces, so that the answer counts all that have
-            // arrived.
+            // Send the request on the link that carries the pieces, so that the reported offset
+            // includes every piece that has arrived.
             if asks_at.is_some_and(|at| at <= now)
                 && on.send_frame(*to, LinkKind::Bulk, &Frame::TransferAsk { transfer: *transfer })
             {
@@ -153,7 +155,8 @@ impl SnapshotSender {
         }
     }
 
-    /// Raft wants `to` to have the snapshot `mark`. `is_doubted`: this state differs from others.
+    /// Starts sending the snapshot `mark` to the member `to`, as Raft has requested. `is_doubted`
+    /// is true if this node's state differs from another member's, and prevents the transfer.
     pub(crate) fn send(
         &mut self,
         on: &mut Local,
@@ -198,7 +201,7 @@ impl SnapshotSender {
         // Reporting an earlier refusal now would make Raft think that this transfer has failed.
         self.refused.retain(|(node, _)| *node != to);
         on.group.iter_mut().for_each(|group| group.snapshot_begun(to, mark.index));
-        // Keep the entries after the snapshot from now on: the log may be cut before the next tick.
+        // Retain the entries after the snapshot now: the log may be compacted before the next tick.
         let kept_after = on.disk_share.kept_after.get_or_insert(mark.index);
         *kept_after = mark.index.min(*kept_after);
         self.sending.push(Sending {
@@ -216,7 +219,8 @@ impl SnapshotSender {
         });
     }
 
-    /// Sends and reads the next pieces for links that have space.
+    /// Sends pieces on links that are not busy, and starts reading further pieces. Returns true if
+    /// a read was started.
     pub(crate) fn feed(&mut self, on: &Local) -> bool {
         let mut any = false;
         for sending in &mut self.sending {
@@ -270,7 +274,7 @@ impl SnapshotSender {
         }
     }
 
-    /// The link to `node` has broken. A transfer waits until its receiver says how far it has got.
+    /// Pauses the transfer to `node` after a link failure, until the receiver reports its offset.
     pub(crate) fn link_down(&mut self, on: &Local, node: NodeId) {
         for sending in self.sending.iter_mut().filter(|it| it.to == node) {
             sending.asks_at = Some(on.now());
@@ -294,7 +298,7 @@ impl SnapshotSender {
         }
     }
 
-    /// The transfer to `node` has failed. Raft begins another.
+    /// Drops the failed transfer to `node` and reports the failure to Raft, which starts a new one.
     fn break_off(&mut self, on: &mut Local, node: NodeId) {
         let Some(broken) = self.sending.extract_if(.., |it| it.to == node).next() else { return };
         let again = |failure: &mut Failure| {
@@ -307,12 +311,14 @@ impl SnapshotSender {
         self.failures.entry(node).and_modify(again).or_default().failed_transfers += 1;
         if let Some(group) = &mut on.group {
             group.snapshot_sent(node, false);
-            // The whole snapshot may have arrived, and skipped the entry that confirms removals.
+            // The snapshot may have arrived anyway, so the member may have skipped the entry that
+            // confirms member removals. Request another such entry.
             on.dispel_doubts();
         }
     }
 
-    /// The receiver is at work on `transfer`, or is about to answer with this `refusal`.
+    /// Handles a receiver's report that it is still processing `transfer`. A non-empty `refusal` is
+    /// the reason why the receiver is about to refuse the snapshot.
     pub(crate) fn reported(&mut self, on: &Local, from: NodeId, transfer: u64, refusal: String) {
         let ours = self.sending.iter_mut().find(|it| it.transfer == transfer && it.to == from);
         if let Some(sending) = ours {
@@ -321,7 +327,7 @@ impl SnapshotSender {
         }
     }
 
-    /// The receiver has answered.
+    /// Handles the receiver's final response, which says whether it has accepted the snapshot.
     pub(crate) fn done(
         &mut self,
         on: &mut Local,

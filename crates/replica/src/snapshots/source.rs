@@ -7,7 +7,7 @@ use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::Export;
 
-/// A piece on its way out.
+/// A piece of a snapshot that has been read for sending.
 pub(crate) struct ReadPiece {
     pub(super) offset: u64,
     pub(super) bytes: Bytes,
@@ -25,7 +25,7 @@ pub(crate) enum Unreadable {
 
 /// Where a snapshot's pieces come from.
 pub(super) enum Source {
-    /// The file that the node keeps.
+    /// This node's snapshot file.
     File(PieceSource),
     /// The state as it was when the transfer began.
     View(Box<ViewSource>),
@@ -44,11 +44,11 @@ impl Source {
     }
 }
 
-/// Makes a snapshot's bytes as they are sent.
+/// Encodes a snapshot from a view of the state, piece by piece, during the transfer.
 pub(super) struct ViewSource {
     export: Export,
     encoder: SnapshotEncoder,
-    /// Encoded. The first `taken` bytes are in pieces already.
+    /// The encoded bytes. The first `taken` bytes have already been returned as pieces.
     pending: Vec<u8>,
     taken: usize,
     stream: Vec<u8>,

@@ -8,14 +8,15 @@ use quorate_consensus::snapshot::PIECE_BYTES;
 
 use super::source::ReadPiece;
 
-/// Enough for the queue of a link and the socket buffers at both ends, with Linux' usual limits.
+/// The most pieces in a window. This covers a link's queue and the socket buffers at both ends,
+/// with the usual Linux limits.
 const PIECES_MAX: usize = 64;
-/// For the windows of all members of a process towards one other machine.
+/// The limit for the total size of the windows from all replicas of a process to one other node.
 const ALL_BYTES_MAX: usize = 4 * PIECES_MAX * PIECE_BYTES;
 
 pub(super) struct Window {
     pieces: VecDeque<ReadPiece>,
-    /// How many of them were sent.
+    /// The number of leading `pieces` that have been sent.
     sent: usize,
     pieces_max: usize,
 }
@@ -26,7 +27,7 @@ impl Window {
         Self { pieces: VecDeque::new(), sent: 0, pieces_max }
     }
 
-    /// Adds the piece after the last one.
+    /// Appends the next piece. A full window drops its oldest piece, if that has been sent.
     pub(super) fn push(&mut self, piece: ReadPiece) {
         if self.pieces.len() >= self.pieces_max && self.sent > 0 {
             self.pieces.pop_front();
@@ -35,7 +36,7 @@ impl Window {
         self.pieces.push_back(piece);
     }
 
-    /// The next piece to send, which counts as sent from now on.
+    /// Returns the next piece to send, and marks it as sent.
     pub(super) fn take_unsent(&mut self) -> Option<&ReadPiece> {
         let piece = self.pieces.get(self.sent)?;
         self.sent += 1;

@@ -13,15 +13,16 @@ use crate::read::followers::Followers;
 use crate::session::Waiter;
 use crate::tickets::message::TicketEpoch;
 
-/// The limit for the bytes of one node's blocked commands. The leader keeps those of all nodes.
+/// The memory limit for one node's blocked commands. The leader stores the commands of all nodes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The limit for one command. It is kept on two nodes, and shares an entry with others.
+/// The memory limit for one blocked command, which is stored on two nodes and shares a log entry
+/// with other commands.
 const ONE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The memory of a blocked client besides its command.
+/// The memory overhead of a blocked client, excluding its command.
 const CLIENT_BYTES: usize = 512;
-/// The memory of each key on the leader besides its name.
+/// The leader's memory overhead for each awaited key, excluding the key's name.
 const KEY_BYTES: usize = 256;
-/// The pause before this node asks the leader again to call for its tickets.
+/// The pause before this node asks the leader again to start the registration of its tickets.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 
 /// The memory of a blocked client, from the bytes and keys of its command.
@@ -29,15 +30,15 @@ fn weight(bytes: usize, keys: usize) -> usize {
     bytes + CLIENT_BYTES + keys * KEY_BYTES
 }
 
-/// Which leader has this node's tickets.
+/// The progress of registering this node's tickets with a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// None, as far as this node knows.
+    /// No leader has the tickets, as far as this node knows.
     #[default]
     Away,
-    /// This leader has called for them. They are handed in when `index` is applied here.
+    /// This leader has requested the tickets. This node registers them once it has applied `index`.
     Called { leader: NodeId, epoch: TicketEpoch, index: Index },
-    /// This leader has them, and gets each new one.
+    /// The tickets are registered with this leader, and each new ticket is sent to it immediately.
     With { leader: NodeId, epoch: TicketEpoch },
 }
 
@@ -48,7 +49,7 @@ pub(super) enum End {
     Disconnected,
     /// The node is shutting down.
     Stopping,
-    /// Another shard has its keys.
+    /// The command's keys have moved to another shard.
     Moved,
 }
 
@@ -101,10 +102,10 @@ struct Client {
 /// The blocked command of a client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waits<'a> {
-    /// Its command, as it is in an entry.
+    /// The command, in its log entry encoding.
     pub(super) part: &'a [u8],
     pub(super) keys: usize,
-    /// When its time is over, if ever.
+    /// When the command times out, or `None` if it waits indefinitely.
     pub(super) until: Option<Mono>,
 }
 
@@ -125,17 +126,18 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// True when nobody waits.
+    /// True when no client of this node has a ticket.
     pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// Counts the memory of one more blocked command, until the returned load is dropped.
+    /// Charges the memory of one more blocked command, until the returned charge is dropped.
     pub(crate) fn put(&self, bytes: usize, keys: usize) -> Charge {
         self.account.charge(weight(bytes, keys))
     }
 
-    /// Why a command of this many bytes, with this many keys, may not wait.
+    /// Returns the error for a command of this size and key count, if a memory limit forbids
+    /// blocking.
     pub(crate) fn refusal(&self, bytes: usize, keys: usize) -> Option<Answer> {
         let bytes = weight(bytes, keys);
         if bytes > ONE_BYTES_MAX {
@@ -176,7 +178,7 @@ impl Clients {
         self.all.keys().copied().collect()
     }
 
-    /// The tickets whose command `fits`.
+    /// Returns the tickets for whose encoded command `fits` returns true.
     pub(super) fn with_command(&self, fits: impl Fn(&[u8]) -> bool) -> Vec<u64> {
         self.all
             .iter()
@@ -229,8 +231,8 @@ impl Clients {
         }
     }
 
-    /// Records that no attempt of an earlier call can follow. Returns the tickets whose waits have
-    /// ended, which the caller must release.
+    /// Records that no attempt under an earlier registration can follow. Returns the tickets whose
+    /// waits have ended, which the caller must release.
     pub(super) fn unregister_all(&mut self) -> Vec<(u64, End)> {
         let ended = self.withdrawals().map(|(ticket, how, ..)| (ticket, how)).collect();
         self.all.values_mut().for_each(|client| client.state = State::Unregistered);
@@ -280,7 +282,7 @@ impl Clients {
         late.map(|(ticket, ..)| ticket).collect()
     }
 
-    /// True when it is time to ask for a call (again).
+    /// Returns true, and records the time, if this node should now send `Ask` to the leader.
     pub(super) fn asks_again(&mut self, now: Mono) -> bool {
         let waits = |at: Mono| now.since(at) < ASK_PAUSE;
         if self.stage != Stage::Away || self.asked_at.is_some_and(waits) {

@@ -9,7 +9,7 @@ use super::clients::Stage;
 use super::message::{TicketEpoch, TicketMessage};
 use crate::local::Local;
 
-/// Tickets with their commands: `(ticket | command)*`.
+/// Decodes a list of tickets with their commands: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     let mut reader = Reader::new(tickets);
     let mut all = Vec::new();
@@ -20,7 +20,8 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
 }
 
 impl Tickets {
-    /// Calls for the tickets of `node`. This replaces an earlier call.
+    /// Asks `node` to register its tickets under a new epoch, which cancels its earlier
+    /// registrations.
     pub(crate) fn call_for_tickets(&mut self, on: &mut Local, node: NodeId) {
         // In an older cluster format no client waits, and old members would report the frame as
         // malformed.
@@ -33,13 +34,13 @@ impl Tickets {
         self.say_about(on, node, index, TicketMessage::Call { epoch, index });
     }
 
-    /// Calls for the tickets of all members: a new leader has none.
+    /// Asks all members to register their tickets, because a new leader's queue is empty.
     pub(crate) fn call_for_all_tickets(&mut self, on: &mut Local) {
         let members: Vec<_> = on.members().iter().map(|(node, _)| node).collect();
         members.into_iter().for_each(|node| self.call_for_tickets(on, node));
     }
 
-    /// A node hands in tickets of its clients.
+    /// Adds the tickets that the node `from` registers to the queue, unless `epoch` is outdated.
     pub(super) fn tickets_handed_in(
         &mut self,
         on: &mut Local,
@@ -87,9 +88,9 @@ impl Tickets {
         self.say_about(on, from, index, TicketMessage::Forgotten { ticket, index });
     }
 
-    /// This node is no longer the leader. Only it could make attempts for its own clients, so their
-    /// waits can end without a message from the next leader, which a partitioned node would never
-    /// get.
+    /// Clears the queue when this node loses leadership. Only this node could make attempts for its
+    /// own clients, so their waits can end without a message from the next leader, which a
+    /// partitioned node would never get.
     pub(crate) fn stop_leading(&mut self, on: &mut Local) {
         for ticket in self.queue.unattempted(on.node) {
             self.clients.unregister(ticket);
@@ -97,8 +98,9 @@ impl Tickets {
         self.queue.clear(on.machine.keyspace_mut());
     }
 
-    /// On each tick: suspends attempts for the clients of a member that is silent, or that needs a
-    /// snapshot, which would hide the outcome from it. Their tickets keep their place in the queue.
+    /// On each tick: suspends attempts for the clients of a member that is unreachable or needs a
+    /// snapshot, which would hide an attempt's outcome from the member. The tickets keep their
+    /// position in the queue.
     pub(crate) fn pass_over_silent(&mut self, on: &Local) {
         let group = on.group().filter(|_| !self.queue.waiting.places.is_empty());
         let silent = group.into_iter().flat_map(|group| {
@@ -111,8 +113,8 @@ impl Tickets {
         self.queue.pass_over(silent.collect());
     }
 
-    /// A member can't be reached, or has died: nothing is removed for its clients until it has
-    /// handed them in again.
+    /// Drops the tickets of a member that is unreachable or dead, so that nothing is popped for its
+    /// clients until it registers them again. If it was the leader, this node must register again.
     pub(crate) fn member_lost(&mut self, on: &mut Local, node: NodeId) {
         self.queue.forget_node(node, on.machine.keyspace_mut());
         if let Stage::Called { leader, .. } | Stage::With { leader, .. } = self.clients.stage

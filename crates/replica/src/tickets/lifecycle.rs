@@ -26,7 +26,7 @@ use crate::session::{Pipeline, Waiter};
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the node itself waits for that decision, so that the element can be returned.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
-/// Tickets are handed in in frames of about this size.
+/// The approximate size limit for a frame that registers tickets with the leader.
 const FRAME_BYTES: usize = 256 * 1024;
 
 /// Returns whether the node keeps waiting for the outcome of a pop, or of an element's return, that
@@ -40,7 +40,8 @@ pub(crate) fn awaits_outcome(on: &Local, waiter: &Waiter, since: Mono) -> bool {
 }
 
 impl Tickets {
-    /// The command of `waiter` has found nothing. `part` is its encoding in the log.
+    /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
+    /// encoding in the log.
     pub(super) fn begin_to_wait(
         &mut self,
         on: &mut Local,
@@ -65,7 +66,7 @@ impl Tickets {
             return on.answer(waiter, refusal);
         }
         let until = patience.ends(on.now().0).map(Mono);
-        // Its client may have gone. Then the waiter is just dropped.
+        // If the client has disconnected, the waiter is simply dropped.
         if !waiter.wait_under(ticket) {
             return;
         }
@@ -77,8 +78,8 @@ impl Tickets {
         }
     }
 
-    /// Asks the leader to call for this node's tickets, unless it has called already or was asked a
-    /// moment ago.
+    /// Asks the leader to start the registration of this node's tickets, unless it has already done
+    /// so or was asked a moment ago.
     fn ask_for_call(&mut self, on: &mut Local) {
         if self.clients.asks_again(on.now())
             && let Some(leader) = on.leader()
@@ -87,8 +88,8 @@ impl Tickets {
         }
     }
 
-    /// The leader calls for tickets, and has dropped those that it had. Its earlier attempts are at
-    /// or before `index`.
+    /// Handles the leader's request to register all tickets. The leader has dropped this node's
+    /// earlier registrations, and all attempts for them are at or before `index`.
     pub(super) fn called(
         &mut self,
         on: &mut Local,
@@ -96,7 +97,7 @@ impl Tickets {
         epoch: TicketEpoch,
         index: Index,
     ) {
-        // The news of a new term may still be on its way here.
+        // Accept a later term too, because this node may not have learned of that term yet.
         if epoch.term >= on.term() {
             self.clients.stage = Stage::Called { leader, epoch, index };
             on.wake();
@@ -138,8 +139,9 @@ impl Tickets {
         self.say(on, leader, message);
     }
 
-    /// Continues the steps that waited for an index or for another node's router. Runs after the
-    /// entries of a turn are applied.
+    /// Continues the registrations and withdrawals that waited for an index, and the probes that
+    /// waited for another node's router. Runs after each event loop iteration has applied its
+    /// entries.
     pub(crate) fn advance(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {
         let mut answered = Vec::new();
         self.clients.remote_checks.retain(|ticket, check| {
@@ -163,7 +165,8 @@ impl Tickets {
                     return false;
                 }
                 self.clients.stage = Stage::With { leader, epoch };
-                // No earlier attempt can follow, and clients that have left are not handed in.
+                // No earlier attempt can follow, so release the ended waits instead of registering
+                // them.
                 for (ticket, how) in self.clients.unregister_all() {
                     self.release(on, ticket, how);
                 }
@@ -184,7 +187,7 @@ impl Tickets {
         }
     }
 
-    /// Hands tickets in to the leader that has called for them.
+    /// Registers `tickets` with the leader that has requested this node's tickets.
     fn hand_in(&mut self, on: &mut Local, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
@@ -204,7 +207,8 @@ impl Tickets {
         }
     }
 
-    /// On each tick: ends waits that have timed out, and those that the leader does not confirm.
+    /// On each tick: ends waits that have timed out, and fails withdrawals that no leader has
+    /// confirmed in time.
     pub(crate) fn on_tick(&mut self, on: &mut Local) {
         if self.clients.is_empty() {
             return;
@@ -221,7 +225,7 @@ impl Tickets {
         self.ask_for_call(on);
     }
 
-    /// The client of this pipeline has gone.
+    /// Ends the waits of `pipeline`, whose client has disconnected.
     pub(crate) fn session_left(&mut self, on: &mut Local, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
             self.end_wait(on, ticket, End::Disconnected);
@@ -248,7 +252,8 @@ impl Tickets {
         self.clients.followers.ring_all();
     }
 
-    /// Ends the waits for keys that this group has given up. Blocked reads notice it themselves.
+    /// Ends the waits for keys that this group no longer owns. Blocked stream reads are woken, and
+    /// detect the move when they run again.
     pub(crate) fn end_foreign_waits(&mut self, on: &mut Local) {
         let is_foreign = |part: &[u8]| {
             entry::check_waiting(part).is_ok_and(|(parts, command)| {
@@ -261,8 +266,8 @@ impl Tickets {
         self.clients.followers.ring_all();
     }
 
-    /// Ends a client's wait. If an attempt may be under way, the client is released only once its
-    /// outcome is known, and gets any element that it found.
+    /// Ends a client's wait. If an attempt may be in progress, the client is released only once the
+    /// attempt's outcome is known, and receives any element that the attempt has popped.
     fn end_wait(&mut self, on: &mut Local, ticket: u64, how: End) {
         match self.clients.state(ticket) {
             Some(State::Unregistered) => return self.release(on, ticket, how),
@@ -277,7 +282,7 @@ impl Tickets {
         on.wake();
     }
 
-    /// The leader attempts nothing for `ticket` after `index`.
+    /// Records the leader's promise that no entry after `index` contains an attempt for `ticket`.
     pub(super) fn forgotten(&mut self, on: &mut Local, ticket: u64, index: Index) {
         self.clients.set_last_attempt(ticket, index);
         on.wake();
@@ -306,7 +311,8 @@ impl Tickets {
         }
     }
 
-    /// A snapshot has skipped entries, so the outcome of attempts in them is unknown.
+    /// Fails all registered commands, because the installed snapshot has skipped entries that may
+    /// contain attempts for them.
     pub(crate) fn snapshot_installed(&mut self, on: &mut Local) {
         for ticket in self.clients.registered() {
             let unknown = "this node fell behind and caught up from a snapshot, so it can't \
@@ -315,7 +321,8 @@ impl Tickets {
         }
     }
 
-    /// This node has stopped.
+    /// Fails all blocked commands when this node stops. Registered commands get the `unknown`
+    /// error.
     pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
         for ticket in self.clients.all() {
             let error = if self.clients.is_registered(ticket) { unknown } else { stopped };

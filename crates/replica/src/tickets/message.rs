@@ -5,7 +5,8 @@ use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, Term};
 
-/// One call of a leader for a node's tickets. It cancels the tickets that were handed in before.
+/// Identifies one request of a leader that a node register its tickets. A new epoch cancels the
+/// node's earlier registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketEpoch {
     pub(crate) term: Term,
@@ -32,15 +33,15 @@ impl TicketEpoch {
 /// A message about blocked commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TicketMessage {
-    /// To the leader: clients wait here, and nobody has called for their tickets.
+    /// To the leader: this node has blocked clients, but has received no `Call` for their tickets.
     Ask,
-    /// From the leader: hand in the tickets of your clients when you have applied `index`.
+    /// From the leader: register your clients' tickets once you have applied `index`.
     Call { epoch: TicketEpoch, index: Index },
-    /// To the leader: tickets with their commands.
+    /// To the leader: registers tickets, each with its encoded command.
     HandIn { epoch: TicketEpoch, tickets: Bytes },
     /// To the leader: the client of `ticket` no longer waits.
     Back { epoch: TicketEpoch, ticket: u64 },
-    /// From the leader: after `index` nothing is attempted for `ticket`.
+    /// From the leader: no entry after `index` contains an attempt for `ticket`.
     Forgotten { ticket: u64, index: Index },
     /// From the leader, since format 6: check whether the client of `ticket` is connected.
     Probe { epoch: TicketEpoch, ticket: u64 },
@@ -58,7 +59,7 @@ impl TicketMessage {
         }
     }
 
-    /// Appends the bytes that travel.
+    /// Appends the wire encoding of this message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Ask => out.push(1),

@@ -25,7 +25,8 @@ use crate::local::Local;
 
 /// A draft may always wait this long for a node, and longer if commits are slow.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// A node whose answers take this long on average counts as near, even if commits are faster.
+/// A draft may wait for a node whose average probe delay is at most this, even if commits are
+/// faster.
 const NEAR_DELAY: Duration = Duration::from_millis(10);
 /// The number of recent answers that dominate a node's average delay.
 const AVERAGED_ANSWERS: u32 = 8;
@@ -91,7 +92,8 @@ impl Probes {
 }
 
 impl Tickets {
-    /// Probes the clients for which a draft pops, and returns until when the draft may wait.
+    /// Probes the clients for which a draft entry pops elements. Returns the deadline for the
+    /// answers.
     pub(crate) fn probe(&mut self, on: &mut Local, tickets: &[u64]) -> Mono {
         let now = on.now();
         let mut awaited = BTreeSet::new();
@@ -122,7 +124,7 @@ impl Tickets {
         deadlines.fold(now + on.election_timeout(), Mono::min)
     }
 
-    /// On each tick: offers elements that have been reserved for an election timeout to younger
+    /// On each tick: offers elements that have been reserved for an election timeout to newer
     /// commands. If a probe was lost, its node must register its tickets again under a new epoch,
     /// so that a late answer cannot be mistaken for the answer to a new probe.
     pub(crate) fn expire_probes(&mut self, on: &mut Local) {

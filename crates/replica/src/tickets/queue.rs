@@ -13,11 +13,11 @@ use crate::tickets::message::TicketEpoch;
 use crate::tickets::probes::Probes;
 use crate::tickets::waiting::{Place, Ticket, Turn, Waiting};
 
-/// Attempts in one entry.
+/// The most attempts (retries of blocked commands) in one log entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
 
-/// True when no more attempts should go into an entry. The loop applies them without a pause, and
-/// forgets each of their keys.
+/// True when an entry has enough attempts. The event loop applies them without yielding, and must
+/// also unregister each of their keys.
 pub(crate) fn is_enough(attempts: Work) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
@@ -33,7 +33,7 @@ const IDLE_ATTEMPT_MS: u64 = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     pub(crate) tickets: Vec<u64>,
-    /// Parts of an entry.
+    /// The attempts, encoded as parts of a log entry.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: Work,
 }
@@ -48,36 +48,38 @@ impl Attempts {
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Queue {
-    /// A trial shares it, so it is copied if it changes while one runs on a lane.
+    /// The registered commands. Copied on write while a trial execution on a worker thread shares
+    /// them.
     pub(crate) waiting: Arc<Waiting>,
     /// Keys that may have new elements.
     pub(super) stirred: BTreeSet<Place>,
-    /// The places at which commands wait for idle entries, and when to look at them next.
+    /// The keys at which commands wait for idle pending stream entries, and when to poll each next.
     idle_checks: BTreeMap<Place, u64>,
-    /// To be attempted with the next entry.
+    /// The tickets to attempt in the next entry.
     pub(super) ready: BTreeSet<u64>,
-    /// The places whose elements have made tickets `ready`.
+    /// The keys whose elements have caused tickets to be added to `ready`.
     supplied: BTreeSet<Place>,
-    /// The ready attempts wait for a trial, because they may not fit into the free space.
+    /// True if the ready attempts need a trial execution, because they may not fit in the free
+    /// space.
     pub(crate) needs_trial: bool,
-    /// The last entry ended although another client could have been served. The next entry waits
-    /// until the last one is applied, and then begins with that client.
+    /// True if the last entry ended although another client could have been served. The next entry
+    /// waits until the last entry is applied, and then begins with that client.
     pub(crate) has_left_clients: bool,
-    /// The last entry refused a client for lack of memory, so the next entry goes to waiting
-    /// writes. Otherwise deletions that would free memory would wait behind one entry for each
+    /// True if the last entry refused a client for lack of memory, so that queued writes get the
+    /// next entry. Otherwise deletions that would free memory would wait behind one entry for each
     /// refused client.
     pub(crate) gives_way: bool,
-    /// A client left while the last trial carried its attempt, so that trial was discarded. The
-    /// next trial carries no attempts, or a long script might be restarted for ever.
+    /// True if the last trial execution was discarded because it included an attempt for a client
+    /// that then left. The next trial includes no attempts, or a long script might restart forever.
     pub(crate) carries_none: bool,
-    /// The last call that each node has heard.
+    /// The current registration epoch of each node.
     pub(super) epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
     pub(super) probes: Probes,
 }
 
 impl Queue {
-    /// Drops the tickets of `node`, and returns the epoch under which it must hand them in again.
+    /// Drops the tickets of `node`, and returns the epoch under which it must register them again.
     pub(crate) fn begin_epoch(
         &mut self,
         node: NodeId,
@@ -91,12 +93,12 @@ impl Queue {
         epoch
     }
 
-    /// True when `node` has heard the last call for its tickets.
+    /// True when `epoch` is the current registration epoch of `node`.
     pub(crate) fn is_current(&self, node: NodeId, epoch: TicketEpoch) -> bool {
         self.epochs.get(&node) == Some(&epoch)
     }
 
-    /// Nothing is attempted for `node` any more.
+    /// Drops the epoch and all tickets of `node`, so that none of its commands is attempted again.
     pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
         self.probes.forget_node(node);
@@ -106,8 +108,8 @@ impl Queue {
         }
     }
 
-    /// Suspends attempts for the tickets of the `silent` nodes, and resumes them for all other
-    /// nodes.
+    /// Suspends attempts for the tickets of the `silent` (unreachable or lagging) nodes, and
+    /// resumes attempts for all other nodes.
     pub(crate) fn pass_over(&mut self, silent: Vec<NodeId>) {
         if silent == self.waiting.silent {
             return;
@@ -119,7 +121,7 @@ impl Queue {
         Arc::make_mut(&mut self.waiting).silent = silent;
     }
 
-    /// This node leads no more.
+    /// Empties the queue when this node loses leadership.
     pub(crate) fn clear(&mut self, keyspace: &mut Keyspace) {
         for ticket in self.waiting.tickets.keys().copied().collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
@@ -127,7 +129,7 @@ impl Queue {
         *self = Self { last_epoch: self.last_epoch, ..Self::default() };
     }
 
-    /// A command waits from now on.
+    /// Adds the blocked command `part` of a client of `node`, and starts watching its keys.
     pub(crate) fn enter(
         &mut self,
         ticket: u64,
@@ -171,7 +173,7 @@ impl Queue {
         Ok(())
     }
 
-    /// A command waits no more.
+    /// Removes a blocked command from the queue, and stops watching its keys.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
         let Some(Ticket { keys, .. }) = Arc::make_mut(&mut self.waiting).tickets.remove(&ticket)
         else {
@@ -196,7 +198,7 @@ impl Queue {
         }
     }
 
-    /// The tickets of `node` for which no attempt is under way.
+    /// Returns the tickets of `node` that have no attempt in progress.
     pub(crate) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
         let found = self
             .waiting
@@ -206,7 +208,7 @@ impl Queue {
         found.map(|(ticket, _)| *ticket)
     }
 
-    /// True when the outcome of an attempt is not known.
+    /// True when an attempt for `ticket` is in progress, so that its outcome is not known yet.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
         self.waiting.tickets.get(&ticket).is_some_and(Ticket::is_attempted)
     }
@@ -224,8 +226,8 @@ impl Queue {
         }
     }
 
-    /// On each tick: the oldest command is attempted where a pending entry has been idle for long
-    /// enough.
+    /// On each tick: schedules an attempt for the oldest command of each consumer group in which a
+    /// pending stream entry has been idle for long enough.
     pub(crate) fn check_idle(&mut self, keyspace: &Keyspace, now_ms: u64) {
         let mut due: Vec<_> =
             self.idle_checks.iter_mut().filter(|(_, at)| **at <= now_ms).collect();
@@ -254,8 +256,8 @@ impl Queue {
         !self.idle_checks.is_empty()
     }
 
-    /// True when there is something to attempt. The oldest go first, as many as will find
-    /// something.
+    /// Schedules attempts for the changed keys, and returns true if any attempt is ready. At each
+    /// key, the oldest commands are chosen, as many as the key has elements for.
     pub(crate) fn is_ready(&mut self, keyspace: &Keyspace) -> bool {
         if self.ready.is_empty() {
             self.supplied.clear();
@@ -311,19 +313,19 @@ impl Queue {
         !self.ready.is_empty()
     }
 
-    /// The places at which the ready clients find their elements.
+    /// Returns the keys that hold the elements for the ready tickets.
     pub(crate) fn supplied(&self) -> Vec<Place> {
         self.supplied.iter().filter(|_| self.has_more()).cloned().collect()
     }
 
-    /// False if the client of one of the tickets that a trial has `carried` was given up meanwhile
-    /// (its node was told that no attempt follows), or is passed over.
+    /// Returns false if a ticket that a trial execution has attempted (`carried`) has since been
+    /// suspended or dropped. The node of a dropped ticket was promised that no attempt follows.
     pub(crate) fn may_carry(&self, carried: &[u64]) -> bool {
         carried.iter().all(|ticket| self.waiting.free(*ticket).is_some())
     }
 
-    /// Adds the tickets that their entry has `carried` to its `attempts`. A later attempt for any
-    /// of these tickets needs a new probe.
+    /// Adds the `carried` tickets, which an entry attempts directly after its pushes, to the
+    /// entry's `attempts`. A later attempt for any ticket in `attempts` needs a new probe.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) {
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
@@ -345,8 +347,8 @@ impl Queue {
             .and_modify(|it| it.goes_first = true);
     }
 
-    /// False if a client of these `attempts` has been given up since they were taken (its node was
-    /// then told that no attempt follows), or is passed over.
+    /// Returns false if a ticket in `attempts` has been suspended or dropped since the attempts
+    /// were taken. The node of a dropped ticket was promised that no attempt follows.
     pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
         attempts
             .tickets
@@ -369,7 +371,8 @@ impl Queue {
         }
     }
 
-    /// An attempt was applied. Returns the node of its client.
+    /// Handles an applied attempt: removes the ticket if the attempt found an element. Returns the
+    /// node of the ticket's client.
     pub(crate) fn attempted(
         &mut self,
         ticket: u64,
@@ -381,7 +384,8 @@ impl Queue {
         if has_found {
             self.leave(ticket, keyspace);
         } else {
-            // Any later write to its keys will mark them again.
+            // The command keeps waiting. A later write to one of its keys schedules another
+            // attempt.
             (of_ticket.turn, of_ticket.goes_first) = (Turn::Free, false);
         }
         Some(node)

@@ -22,7 +22,7 @@ impl Play {
         Self { keyspace, queue: Queue::default() }
     }
 
-    /// An entry with this command.
+    /// Applies an entry that contains the command `line`.
     fn apply(&mut self, line: &str) {
         let call = OwnedCall::new(line.split(' ')).unwrap();
         let index = self.keyspace.applied() + 1;
@@ -70,7 +70,7 @@ fn the_oldest_are_tried_and_no_more_than_will_find_something() {
     assert_eq!(play.tried(), [], "their outcome is not known yet");
     play.apply("LPOP q");
     play.ends(10, true);
-    // Somebody else has had the other one.
+    // Another client pops the other element.
     play.apply("LPOP q");
     play.ends(11, false);
     assert_eq!(play.tried(), []);

@@ -21,13 +21,13 @@ pub(crate) type Place = (DbKey, AwaitedKind);
 pub(super) enum Turn {
     Free,
     Attempted,
-    /// Younger blocked commands must leave enough elements for this command.
+    /// Newer blocked commands must leave enough elements for this command.
     Reserved,
-    /// Younger blocked commands are served first.
+    /// The client's node has not answered its probe, so newer blocked commands are served first.
     Unreachable,
 }
 
-/// One command that waits.
+/// The leader's record of one blocked command.
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
     pub(super) node: NodeId,
@@ -38,10 +38,11 @@ pub(crate) struct Ticket {
     pub(super) turn: Turn,
     /// How often an element was reserved for the command.
     pub(super) reservations: u32,
-    /// The attempt under way does not follow a push in the same entry, so an earlier entry may have
-    /// taken its element.
+    /// True if the attempt in progress does not follow a push in the same entry, so that an earlier
+    /// entry may have taken its element.
     pub(super) may_miss: bool,
-    /// Its attempt has not fitted behind other parts. The next one is the first part of an entry.
+    /// True if the last attempt did not fit behind other parts, so that the next must begin an
+    /// entry.
     pub(crate) goes_first: bool,
 }
 
@@ -57,19 +58,19 @@ pub(crate) struct Waiting {
     pub(super) tickets: BTreeMap<u64, Ticket>,
     /// The tickets at each key, oldest first.
     pub(crate) places: BTreeMap<Place, BTreeSet<u64>>,
-    /// The nodes whose tickets are passed over.
+    /// The unreachable or lagging nodes, for whose tickets attempts are suspended.
     pub(super) silent: Vec<NodeId>,
 }
 
 impl Waiting {
-    /// The ticket with this number, unless it is passed over.
+    /// Returns the ticket with this number, unless attempts for it are suspended.
     pub(super) fn heard(&self, ticket: u64) -> Option<&Ticket> {
         let is_heard =
             |it: &&Ticket| it.turn != Turn::Unreachable && !self.silent.contains(&it.node);
         self.tickets.get(&ticket).filter(is_heard)
     }
 
-    /// The ticket with this number, unless it is passed over, reserved or attempted.
+    /// Returns the ticket with this number, unless it is suspended, reserved or being attempted.
     pub(crate) fn free(&self, ticket: u64) -> Option<&Ticket> {
         self.heard(ticket).filter(|it| it.turn == Turn::Free)
     }
@@ -88,8 +89,8 @@ impl Waiting {
         self.free(oldest).map(|_| oldest)
     }
 
-    /// True if an attempt for a ticket at `place` before `ticket` is under way, and may find
-    /// nothing.
+    /// True if a ticket at `place` that is older than `ticket` has an attempt in progress that may
+    /// find nothing.
     pub(crate) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
         let older = self.places.get(place).into_iter().flat_map(|all| all.range(..ticket));
         older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted() && it.may_miss)

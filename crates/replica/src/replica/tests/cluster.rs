@@ -130,7 +130,7 @@ impl Cluster {
         world.heed();
     }
 
-    /// Milliseconds pass, tick by tick.
+    /// Advances the clock by `ms` milliseconds, one tick at a time.
     pub(super) fn pass(&mut self, ms: u64) {
         for _ in 0..ms.div_ceil(TICK_MS) {
             self.nodes.iter_mut().for_each(World::tick);
@@ -142,7 +142,7 @@ impl Cluster {
         }
     }
 
-    /// What the health reports of real nodes do for their replicas.
+    /// Exchanges the information that real nodes send in their health reports.
     fn gossip(&mut self) {
         let all: Vec<_> = self.nodes.iter().map(|world| world.replica.node()).collect();
         for (at, from) in all.iter().enumerate() {

@@ -24,7 +24,7 @@ use crate::members::{DesiredRole, Member, Note};
 #[derive(Default)]
 struct Script {
     cluster: Cluster,
-    /// The position of the node whose client speaks.
+    /// The position of the node to which the current client is connected.
     current: usize,
 }
 
@@ -79,7 +79,7 @@ fn damage_log(world: &World, text: &str) {
 }
 
 impl Script {
-    /// What clients do.
+    /// Executes a script command that acts as a client.
     fn act(&mut self, words: &[&str]) {
         let world = &mut self.cluster.nodes[self.current];
         match *words {
@@ -113,7 +113,7 @@ impl Script {
         }
     }
 
-    /// What happens to nodes.
+    /// Executes a script command that controls the nodes or the network.
     fn operate(&mut self, words: &[&str]) {
         let cluster = &mut self.cluster;
         match *words {
@@ -121,7 +121,7 @@ impl Script {
             ["transfer", from, to] => cluster.nodes[position(from)].replica.transfer(id(to)),
             ["kill", node] => assert!(cluster.nodes[position(node)].replica.kill_script()),
             ["isolate", node] => cluster.isolated = Some(id(node)),
-            // The same later, before anybody else gets the entry or the piece with this text.
+            // Isolates the node later, before another node gets the entry or piece with this text.
             ["isolate", node, "at", text] => cluster.isolate_at = Some((id(node), text.to_owned())),
             ["disconnect", node] => cluster.disconnect(id(node)),
             ["heal"] => cluster.heal(),

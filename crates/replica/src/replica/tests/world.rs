@@ -39,12 +39,12 @@ pub(super) const TICK_MS: u64 = 30;
 pub(super) const ROUNDS_MAX: u32 = 10_000;
 pub(super) const DIR: &str = "/data";
 
-/// Time passes only when a script says so; lanes work when the replica has nothing to do.
+/// The test environment. Time passes only on request, and jobs run when the replica is idle.
 #[derive(Default)]
 pub(super) struct Outside {
     now_ms: Arc<Mutex<u64>>,
     pub(super) work: Waiting,
-    /// The names of the lanes that do not work.
+    /// The names of the worker threads that are paused.
     pub(super) held: Mutex<BTreeSet<String>>,
 }
 
@@ -111,7 +111,7 @@ impl Tasks for Outside {
     }
 }
 
-/// Nobody has subscribed to anything.
+/// A `Listeners` implementation without any subscribers.
 struct Nobody;
 
 impl Listeners for Nobody {
@@ -164,7 +164,7 @@ fn show(reply: &Reply) -> String {
     }
 }
 
-/// How a member begins.
+/// The initial configuration of a member.
 pub(super) struct Setup {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) settings: Settings,
@@ -175,7 +175,7 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    /// For one of `count` voters.
+    /// Creates the setup for a member of a cluster with `count` voters.
     pub(super) fn new(count: u64) -> Self {
         Self {
             disk: Arc::new(MemoryDisk::new()),
@@ -193,12 +193,12 @@ pub(super) struct World {
     pub(super) outside: Arc<Outside>,
     pub(super) replica: Replica,
     pub(super) finished: mpsc::Receiver<Report>,
-    /// By the names that the script gives them.
+    /// The client sessions, with the names that the test script gives them.
     pub(super) clients: Vec<(String, Pipeline)>,
     current: usize,
     /// The commands since MULTI.
     multi: Option<Vec<OwnedCall>>,
-    /// Entries up to here were shown.
+    /// The index of the last entry that was written to the test output.
     shown_to: Index,
     leads: bool,
     /// The status whose changes were shown last.
@@ -211,12 +211,12 @@ impl World {
         Self::on(Arc::new(MemoryDisk::new()))
     }
 
-    /// Goes on with what `disk` has.
+    /// Starts a single voter on `disk`, with any data that the disk already contains.
     pub(super) fn on(disk: Arc<dyn Disk>) -> Self {
         Self::alone(Setup { disk, ..Setup::new(1) })
     }
 
-    /// The only voter.
+    /// Starts a replica that is the only voter of its cluster.
     pub(super) fn alone(setup: Setup) -> Self {
         let mut world = Self::member(NodeId(1), setup);
         world.replica.set_may_lead(true);
@@ -439,7 +439,7 @@ impl World {
     fn show_entries(&mut self) {
         let last = self.replica.group().unwrap().last().0;
         while self.shown_to < last && self.replica.is_elected() {
-            // It can be read when the log has written it.
+            // An entry can be read only after the log has written it.
             let Ok(Some(entry)) = self.replica.group().unwrap().read_log(self.shown_to.next())
             else {
                 return;

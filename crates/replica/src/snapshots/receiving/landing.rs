@@ -17,16 +17,16 @@ use quorate_env::DiskFile;
 
 use crate::snapshots::file::{Loading, Restored, note_of};
 
-/// What a [`Landing`] is made from.
+/// The storage in which a [`Landing`] is created for each incoming snapshot.
 pub(super) struct Site {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
-    /// The engine makes its state durable by itself.
+    /// True if the engine persists its own state, and so needs no snapshot file.
     pub(super) is_durable: bool,
 }
 
-/// A snapshot that is arriving.
+/// The destination of an incoming snapshot: a temporary file, or a new engine that is being loaded.
 pub(crate) enum Landing {
     File(Temporary),
     State(Box<(PieceReader, Loading)>),
@@ -87,7 +87,7 @@ impl Site {
         Ok(Landing::File(Temporary { store: store.clone(), path, file, is_published: false }))
     }
 
-    /// Reads a file into memory.
+    /// Loads a snapshot file into memory. Fails if the state needs more than `memory_max` bytes.
     fn load(&self, path: &Path, memory_max: u64) -> Result<Restored, NotTaken> {
         let mut loading = Loading::new(path, self.factory.fresh(&self.engine_dir)?);
         let mut reader = self.store.reader(path)?;
@@ -106,9 +106,9 @@ impl Site {
         Ok(loading.finish(&reader)?)
     }
 
-    /// After the last piece: checks that this is the state at `index`, and makes it durable by
-    /// publishing the file or sealing the engine. A state that is loaded into memory may take at
-    /// most `memory_max` bytes.
+    /// Completes a transfer after its last piece: checks that the received state is at `index`, and
+    /// makes the state durable by publishing the file or sealing the engine. A state that is loaded
+    /// into memory may use at most `memory_max` bytes.
     pub(super) fn finish(
         &self,
         landing: Landing,
@@ -144,7 +144,7 @@ impl Site {
     }
 }
 
-/// Why a snapshot that a leader sends was not taken.
+/// Why this node could not accept a snapshot from the leader.
 #[derive(Debug)]
 pub(crate) struct NotTaken {
     pub(super) why: String,
