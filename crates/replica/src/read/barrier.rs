@@ -9,7 +9,7 @@ use quorate_consensus::{Configuration, Group, Index, NodeId, Term};
 
 use crate::frames::Frame;
 use crate::local::Local;
-use crate::read::reads::{Asker, Question, ReadRound, Reads};
+use crate::read::reads::{Asker, IndexRequest, ReadRound, Reads};
 use crate::session::Waiter;
 
 /// What this node can decide about reads without asking other members.
@@ -179,7 +179,7 @@ impl Reads {
             return false;
         }
         let (asked_at, batch) = (on.now(), self.take());
-        self.questions.push_back(Question { number, batch, asked_at, leader, is_strict });
+        self.questions.push_back(IndexRequest { number, batch, asked_at, leader, is_strict });
         true
     }
 
@@ -214,7 +214,7 @@ impl Reads {
         index: Index,
         now_ms: u64,
     ) {
-        let is_it = |it: &Question| it.number == number && it.leader == from;
+        let is_it = |it: &IndexRequest| it.number == number && it.leader == from;
         let Some(at) = self.questions.iter().position(is_it) else { return };
         let is_all = planted::is(Planted::AnswerServesLaterReads);
         for nth in 0..if is_all { self.questions.len() } else { at + 1 } {
@@ -231,7 +231,8 @@ impl Reads {
     pub(crate) fn repeat_question(&mut self, on: &Local) {
         let (now, leader) = (on.now(), on.leader());
         let limit = on.settings.pace.election_timeout();
-        let is_lost = |it: &Question| Some(it.leader) != leader || now.since(it.asked_at) > limit;
+        let is_lost =
+            |it: &IndexRequest| Some(it.leader) != leader || now.since(it.asked_at) > limit;
         if self.questions.iter().any(is_lost) {
             while let Some(question) = self.questions.pop_back() {
                 self.put_back(question.batch);

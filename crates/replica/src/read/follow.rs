@@ -15,7 +15,7 @@ use quorate_env::clock::Sleep;
 use quorate_keyspace::RepeatedRead;
 
 use crate::availability::shutting_down;
-use crate::read::followers::{Bell, Follower};
+use crate::read::followers::{Follower, WakeSignal};
 use crate::replica::Replica;
 use crate::rights;
 use crate::session::Pipeline;
@@ -33,7 +33,7 @@ enum Stage {
 pub struct Follow {
     read: RepeatedRead,
     number: u64,
-    bell: Rc<Bell>,
+    bell: Rc<WakeSignal>,
     stage: Stage,
     /// The number of replies to the session's earlier commands that must be delivered first.
     ahead: usize,
@@ -71,7 +71,7 @@ impl Follow {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
             Stage::Asking
         };
-        let (bell, clients) = (Rc::<Bell>::default(), &mut replica.tickets.clients);
+        let (bell, clients) = (Rc::<WakeSignal>::default(), &mut replica.tickets.clients);
         let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
         let follower = Follower { keys, bell: Rc::clone(&bell), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());

@@ -37,7 +37,7 @@ const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
 /// A read that this node forwards to the leader.
 #[derive(Debug)]
-struct Passed {
+struct ForwardedRead {
     part: Vec<u8>,
     waiter: Waiter,
     /// When the client submitted the read.
@@ -47,7 +47,7 @@ struct Passed {
 /// A forwarded read that was sent to the leader, and is not answered yet.
 #[derive(Debug)]
 struct Sent {
-    passed: Passed,
+    passed: ForwardedRead,
     leader: NodeId,
     at: Mono,
 }
@@ -64,7 +64,7 @@ struct Taken {
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
     /// The unsent reads, keyed by the number of their session's queue and their position in it.
-    waiting: BTreeMap<(u64, u64), Passed>,
+    waiting: BTreeMap<(u64, u64), ForwardedRead>,
     /// The highest queue number assigned so far. `next_queue` is served next, in round-robin order.
     queues: u64,
     next_queue: u64,
@@ -97,17 +97,17 @@ impl ForwardedReads {
     /// Queues one read.
     pub(crate) fn push(&mut self, part: &[u8], waiter: Waiter, since: Mono) {
         waiter.pass_on();
-        self.queue(Passed { part: part.to_vec(), waiter, since });
+        self.queue(ForwardedRead { part: part.to_vec(), waiter, since });
     }
 
-    fn queue(&mut self, passed: Passed) {
+    fn queue(&mut self, passed: ForwardedRead) {
         let place = passed.waiter.place_in_queue(self.queues + 1);
         self.queues = self.queues.max(place.0);
         self.waiting.insert(place, passed);
     }
 
     /// Removes a read whose session awaits no earlier reply. Sessions are served round-robin.
-    fn take_next(&mut self) -> Option<Passed> {
+    fn take_next(&mut self) -> Option<ForwardedRead> {
         let place = self.first_ready(self.next_queue).or_else(|| self.first_ready(0))?;
         self.next_queue = place.0 + 1;
         self.waiting.remove(&place)
@@ -127,7 +127,8 @@ impl ForwardedReads {
     /// Removes and returns all unsent reads, preserving the order within each session.
     fn take_waiting(&mut self) -> ReadBatch {
         let mut batch = ReadBatch::default();
-        for Passed { part, waiter, since } in std::mem::take(&mut self.waiting).into_values() {
+        for ForwardedRead { part, waiter, since } in std::mem::take(&mut self.waiting).into_values()
+        {
             batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
             batch.since = batch.since.min(since);
         }

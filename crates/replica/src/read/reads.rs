@@ -74,7 +74,7 @@ pub(crate) struct ReadRound {
 
 /// A follower's unanswered read index request, with the reads that wait for it.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct IndexRequest {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
     pub(crate) asked_at: Mono,
@@ -121,7 +121,7 @@ pub(crate) struct Reads {
     pub(crate) askers: Vec<Asker>,
     /// The heartbeat rounds in progress, oldest first.
     pub(crate) confirming: VecDeque<ReadRound>,
-    pub(crate) questions: VecDeque<Question>,
+    pub(crate) questions: VecDeque<IndexRequest>,
     pub(super) window: Window,
     pub(crate) indexed: VecDeque<Indexed>,
     pub(crate) deferred: DeferredReads,

@@ -14,7 +14,7 @@ use quorate_consensus::{Index, NodeId, SnapshotMark};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::landing::{Landing, Site};
+use self::landing::{Landing, Storage};
 use super::file::Restored;
 use super::planted::overlay;
 use crate::effects::Stop;
@@ -60,7 +60,7 @@ struct Incoming {
 }
 
 pub(crate) struct SnapshotReceiver {
-    site: Arc<Site>,
+    site: Arc<Storage>,
     receiver: Arc<Mutex<Receiver<Landing>>>,
     incoming: Option<Incoming>,
     /// The received bytes of the incoming snapshot, and its size if known.
@@ -76,7 +76,7 @@ impl SnapshotReceiver {
         let (factory, engine_dir) =
             (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
         let is_durable = on.keyspace().engine().is_durable();
-        let site = Arc::new(Site { store, factory, engine_dir, is_durable });
+        let site = Arc::new(Storage { store, factory, engine_dir, is_durable });
         let (receiver, incoming, arriving, restored, answer) = Default::default();
         Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }

@@ -18,7 +18,7 @@ use quorate_env::DiskFile;
 use crate::snapshots::file::{Loading, Restored, note_of};
 
 /// The storage in which a [`Landing`] is created for each incoming snapshot.
-pub(super) struct Site {
+pub(super) struct Storage {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
@@ -28,19 +28,19 @@ pub(super) struct Site {
 
 /// The destination of an incoming snapshot: a temporary file, or a new engine that is being loaded.
 pub(crate) enum Landing {
-    File(Temporary),
+    File(TemporaryFile),
     State(Box<(PieceReader, Loading)>),
 }
 
 /// A temporary file that is removed on drop, unless it has been published under its final name.
-pub(crate) struct Temporary {
+pub(crate) struct TemporaryFile {
     store: SnapshotStore,
     path: PathBuf,
     file: Box<dyn DiskFile>,
     is_published: bool,
 }
 
-impl Drop for Temporary {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
         if !self.is_published {
             self.store.discard(&self.path);
@@ -48,7 +48,7 @@ impl Drop for Temporary {
     }
 }
 
-impl Temporary {
+impl TemporaryFile {
     fn write(&self, piece: &Piece) -> io::Result<()> {
         self.file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset)?;
         if piece.is_last() { self.file.sync_all() } else { Ok(()) }
@@ -73,7 +73,7 @@ impl Sink for Landing {
     }
 }
 
-impl Site {
+impl Storage {
     /// Creates the destination of a transfer when its first piece arrives.
     pub(super) fn open(&self) -> Result<Landing, NotTaken> {
         let Self { store, factory, engine_dir, is_durable } = self;
@@ -84,7 +84,7 @@ impl Site {
         }
         let path = store.temporary("receiving");
         let file = store.create(&path)?;
-        Ok(Landing::File(Temporary { store: store.clone(), path, file, is_published: false }))
+        Ok(Landing::File(TemporaryFile { store: store.clone(), path, file, is_published: false }))
     }
 
     /// Loads a snapshot file into memory. Fails if the state needs more than `memory_max` bytes.
