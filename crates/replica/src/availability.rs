@@ -7,22 +7,22 @@ use quorate_api::Error;
 use quorate_consensus::{Group, GroupRole, HeldBack, NodeId};
 use quorate_env::Mono;
 
-/// How long a refusal counts as recent. A refused node dials again well within this time.
+/// How long a peer's rejection counts as recent. A rejected node reconnects much sooner.
 const LATELY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
-    /// What this node waits for, as long as it is in no cluster.
+    /// Describes what this node is waiting for until it joins a cluster.
     pub(crate) waits_for: String,
     /// Why the node has closed this replica to clients, although it is a member.
     pub(crate) closed_to_clients: Option<String>,
-    /// What the last refusal by another member means for clients, and when it came.
+    /// The error text for clients, and the time, of the last rejection by another member.
     pub(crate) turned_away: Option<(String, Mono)>,
-    /// The node is about to end.
+    /// The node is about to shut down.
     pub(crate) is_draining: bool,
-    /// Why the node has stopped, when it has.
+    /// The reason why the node has stopped, or `None` while it runs.
     pub(crate) stopped: Option<String>,
-    /// When a leader was last heard of (or this node led).
+    /// The last time at which this node was the leader or knew a leader.
     pub(crate) led_at: Mono,
     /// Ticks since `led_at`. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Availability {
     pub(crate) are_disks_stalled: bool,
     /// Ticks of the current outage in which stalled disks explained the missing leader.
     stalled_ticks: u32,
-    /// Why this node asks for no votes, although it reaches a majority.
+    /// Why this node starts no election, although it reaches a majority.
     held_back: Option<HeldBack>,
 }
 
@@ -57,9 +57,9 @@ impl Availability {
         }
     }
 
-    /// Counts a tick in which this node is or is not served by a leader. An election that only
-    /// waits for stalled disks is no outage for up to `stalled_ticks_max`, because clients would
-    /// fare no better on another node.
+    /// Counts a tick in which this node could or could not use a leader. An election that only
+    /// waits for stalled disks is not counted as an outage for up to `stalled_ticks_max` ticks,
+    /// because clients would fare no better on another node.
     pub(crate) fn count_tick(&mut self, is_served: bool, stalled_ticks_max: u32) {
         if is_served {
             (self.unserved_ticks, self.stalled_ticks) = (0, 0);
@@ -76,8 +76,8 @@ impl Availability {
         self.stalled_ticks > 0 && self.unserved_ticks == 0
     }
 
-    /// If no leader is known: why a member has recently refused this node, or why it asks for no
-    /// votes.
+    /// Explains a missing leader: another member has recently rejected this node, or this node
+    /// cannot start an election. Returns `None` if a leader is known.
     pub(crate) fn refused_by_others(&self, group: Option<&Group>, now: Mono) -> Option<String> {
         if group.and_then(Group::leader).is_some() {
             return None;

@@ -32,10 +32,10 @@ pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMark) -> Result<(),
 }
 
 impl Replica {
-    /// Makes and saves the first state of a new cluster. It is the same on all initial members.
+    /// Creates and saves the initial state of a new cluster, identical on all initial members.
     ///
     /// # Errors
-    /// The state can't be made or saved.
+    /// The state can't be created or saved.
     pub fn bootstrap(
         &mut self,
         initial_members: &[(NodeId, Member)],
@@ -55,13 +55,13 @@ impl Replica {
         Ok(())
     }
 
-    /// The term of the state that was found at start; 0: there was none.
+    /// The term of the state that was loaded at startup, or 0 if there was no state.
     pub fn found_term(&self) -> Term {
         self.found_snapshot.as_ref().map_or(Term(0), |mark| mark.term)
     }
 
-    /// Starts as a member of the group. No other process has acted as this member after `since`.
-    /// `seed` is for the election timeouts.
+    /// Starts this replica's Raft instance. No other process may have acted as this member after
+    /// `since`. `seed` randomizes the election timeouts.
     ///
     /// # Errors
     /// The log can't be used.

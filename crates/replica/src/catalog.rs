@@ -24,7 +24,7 @@ use crate::shards::{self, Layout, Ownership, ShardRecord};
 use crate::split::{self, SplitRecord};
 use crate::taken_over::{self, TakenOver};
 
-/// The members table, the cluster format, and the clusters that were taken over.
+/// A group's replicated metadata: its members, cluster format, shards and past take-overs.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     shards: Option<ShardRecord>,
@@ -37,7 +37,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the catalog. A state without one has no members, and format 1.
+    /// Reads the catalog from the system records. The defaults are no members and format 1.
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
         let shards = keyspace.system_get(shards::RECORD)?.map(ShardRecord::decode).transpose();
@@ -58,22 +58,22 @@ impl Catalog {
         })
     }
 
-    /// What a root knows about its shards; `None` in every other group.
+    /// The shard layout, if this is the root group of a sharded cluster.
     pub fn layout(&self) -> Option<&Arc<Layout>> {
         if let Some(ShardRecord::Root(layout)) = &self.shards { Some(layout) } else { None }
     }
 
-    /// The map of a root; `None` in every other group.
+    /// The map from slots to shards, if this is the root group of a sharded cluster.
     pub fn shard_map(&self) -> Option<&Arc<ShardMap>> {
         self.layout().map(|layout| &layout.map)
     }
 
-    /// What a shard may serve; `None` in every other group.
+    /// The slots and the namespace that this group owns, if it is a shard.
     pub fn ownership(&self) -> Option<&Ownership> {
         if let Some(ShardRecord::Shard(ownership)) = &self.shards { Some(ownership) } else { None }
     }
 
-    /// Returns the table with which this group checks the calls of scripts, if it has shards.
+    /// The namespace table against which the calls of scripts are checked, in a sharded cluster.
     pub(crate) fn namespaces(&self) -> Option<&Arc<Namespaces>> {
         match self.shards.as_ref()? {
             ShardRecord::Root(layout) => Some(layout.map.namespaces()),
@@ -81,7 +81,7 @@ impl Catalog {
         }
     }
 
-    /// Makes a new group the root or a shard.
+    /// Stores the record that makes this group the root group or a shard.
     pub(crate) fn set_shards(
         &mut self,
         keyspace: &mut Keyspace,
@@ -97,12 +97,12 @@ impl Catalog {
         keyspace.set_served_keys(self.ownership().map(Ownership::keys));
     }
 
-    /// The present and former members.
+    /// The current and former members.
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// The cluster format in force.
+    /// The current cluster format.
     pub fn format(&self) -> u64 {
         self.format
     }
@@ -124,12 +124,12 @@ impl Catalog {
         keyspace.system_put(presentation::RECORD, stored.encode())
     }
 
-    /// The clusters whose place this one has taken.
+    /// The old clusters that this cluster has replaced through a take-over.
     pub fn taken_over(&self) -> &TakenOver {
         &self.taken_over
     }
 
-    /// Starts the table anew, with `initial_members` and without former members.
+    /// Resets the member table so that it contains only `initial_members`, and no former members.
     pub(crate) fn bootstrap(
         &mut self,
         keyspace: &mut Keyspace,
@@ -142,7 +142,7 @@ impl Catalog {
         self.save_members(keyspace)
     }
 
-    /// Applies the note of a committed change.
+    /// Applies the metadata change that a committed configuration entry carries.
     pub(crate) fn apply(
         &mut self,
         keyspace: &mut Keyspace,
@@ -166,12 +166,13 @@ impl Catalog {
         }
     }
 
-    /// True if `layout` was made from the present one. Any other would undo a change.
+    /// True if `layout` directly succeeds the current layout. Any other version would undo a
+    /// change.
     pub fn is_next(&self, layout: &Layout) -> bool {
         self.ownership().is_none() && layout.version == self.layout().map_or(0, |it| it.version) + 1
     }
 
-    /// Keeps only `node`, and returns its new number.
+    /// Removes all members except `node` for a recovery, and returns the new member ID of `node`.
     pub(crate) fn recover(
         &mut self,
         keyspace: &mut Keyspace,

@@ -22,16 +22,16 @@ use crate::replica::Replica;
 use crate::scripts::code::Wanted;
 use crate::session::Pipeline;
 
-/// So many of a kind are all judged, and then one in so many. A prime does not fall into step with
-/// a client's pattern.
+/// Sampling checks this many requests of each kind, and then one in `JUDGED_EVERY`. That interval
+/// is prime so that it does not align with a client's request pattern.
 const ALL_JUDGED: u32 = 256;
 const JUDGED_EVERY: u32 = 31;
-/// Commands have the counter of their number. Scripts share as many others, by a hash.
+/// The number of counters for commands (indexed by ID), and also for scripts (indexed by hash).
 const KINDS: usize = 1024;
-/// Scripts that begin alike differ in their length, or in so many bytes at their end.
+/// A script is hashed by its length and this many trailing bytes, because many scripts begin alike.
 const HASHED_BYTES: usize = 256;
 
-/// What a node has found. Lanes have clones.
+/// A replica's statistics on cross-slot requests. Worker threads share them through clones.
 #[derive(Clone, Debug)]
 pub(crate) struct CrossSlots(Arc<Found>);
 
@@ -67,7 +67,7 @@ impl CrossSlots {
         self.0.seen.get(kind).map_or(0, |seen| seen.load(Ordering::Relaxed))
     }
 
-    /// Counts one more of `kind`. If it is to be judged, returns for how many it stands.
+    /// Counts a request of `kind`. If it is sampled, returns the number of requests it represents.
     fn sample(&self, kind: usize) -> Option<u64> {
         let seen = self.0.seen.get(kind)?.fetch_add(1, Ordering::Relaxed);
         if seen < ALL_JUDGED {
@@ -84,9 +84,9 @@ impl CrossSlots {
         self.sample(KINDS + usize::try_from(hash).unwrap_or(0))
     }
 
-    /// Judges a request that goes by the name of the command `id`. Only refused ones count as seen:
-    /// a rare transaction must be found among many good ones. Returns true if the caller must
-    /// record the request in the history.
+    /// Counts a request for command `id` if `is_refused` says that it crosses slots. Sampling
+    /// starts only after many such requests, so a rare cross-slot transaction is found among valid
+    /// ones. Returns true if the caller must record the request in the history.
     fn judge(&self, id: CommandId, is_refused: impl FnOnce() -> bool) -> bool {
         let kind = id as usize % KINDS;
         let count = if self.seen(kind) < ALL_JUDGED {
@@ -109,7 +109,7 @@ fn watched_keys(watches: &[Watch]) -> impl Iterator<Item = &[u8]> {
     watches.iter().map(|watch| &*watch.key)
 }
 
-/// What people know a script or a function by.
+/// The name of a script (its SHA-1) or function, for display to operators.
 pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
     match Wanted::of(spec, args) {
         Some(Wanted::Text(body)) => format!("script {}", sha1_hex(body).escape_ascii()),
@@ -119,12 +119,12 @@ pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
 }
 
 impl Replica {
-    /// True unless its group is a shard, or a root that has shards.
+    /// True unless this group is a shard, or a root group that has shards.
     pub fn is_without_shards(&self) -> bool {
         self.catalog().ownership().is_none() && self.layout().is_none_or(|it| it.map.count() == 0)
     }
 
-    /// The requests that shards would refuse.
+    /// Summarizes the requests that a sharded cluster would reject.
     pub fn cross_slot(&self) -> CrossSlot {
         let count = self.scripts.shared.cross_slots.count();
         let mut summary = CrossSlot { count, ..CrossSlot::default() };
@@ -148,7 +148,7 @@ impl Replica {
         self.scripts.shared.cross_slots.history().merge(other);
     }
 
-    /// Scripts are judged when they run.
+    /// Records a command that crosses slots. Scripts are skipped, and checked when they run.
     #[inline(never)]
     pub(crate) fn judge_slots(&self, pipeline: &Pipeline, &Call { db, spec, args, .. }: &Call<'_>) {
         if Wanted::of(spec, args).is_none()
@@ -187,11 +187,12 @@ impl Replica {
         history.record(CrossSlot::name_of(id), self.wall_ms(), describe);
     }
 
-    /// Judges an entry from before the start. Of a script, it has only the writes.
+    /// Records the cross-slot requests in an entry that is replayed after a restart. Only the
+    /// writes of a script can be checked, because the entry does not contain its reads.
     #[cold]
     pub(crate) fn judge_slots_of_entry(&self, bytes: &[u8]) {
         let entry = self.is_without_shards().then(|| Parts::of_entry(bytes, Vec::new()));
-        // Applying the entry reports what is wrong with it.
+        // A malformed entry is reported when it is applied.
         let Some(Ok((at_ms, _, mut parts))) = entry else { return };
         while let Ok(Some(part)) = parts.next() {
             let calls = part.commands().iter().map(|it| (it.db, it.spec, parts.args(it)));

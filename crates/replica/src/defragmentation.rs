@@ -11,8 +11,8 @@ use crate::replica::Replica;
 
 /// The bytes that one tick copies.
 const STEP_BYTES: usize = 1024 * 1024;
-/// The tolerated waste is the memory limit divided by this. It comes on top of the limit and of
-/// what the process took at its start.
+/// The tolerated fragmentation is the memory limit divided by this. It is allowed in addition to
+/// the limit and to the process's memory use at startup.
 const WASTE_SHARE: u64 = 8;
 /// Waste up to this size is always tolerated, because buffers alone take that much.
 const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
@@ -23,16 +23,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct Defragmentation {
-    /// The key at which the present pass goes on.
+    /// The key at which the current defragmentation pass resumes.
     next: Option<Vec<u8>>,
     look_at: Mono,
     pause: Duration,
-    /// The least memory that the process has ever taken outside of the engine.
+    /// The lowest observed memory use of the process outside the engine.
     besides_bytes: Option<u64>,
 }
 
 impl Replica {
-    /// What the process took before the state was loaded. Any later figure may include waste.
+    /// Sets the baseline memory use, measured before loading the state could fragment the heap.
     pub fn set_resident_bytes_at_start(&mut self, bytes: Option<u64>) {
         self.defragmentation.besides_bytes = bytes;
     }

@@ -12,10 +12,10 @@ use quorate_consensus::{Change, Group, MemberChange, NodeId};
 use crate::entry::{Part, Parts};
 use crate::members::Note;
 
-/// Commands shown of one entry.
+/// The maximum number of commands shown per entry.
 const SHOWN_MAX: usize = 64;
 
-/// An entry, readable.
+/// Returns a human-readable description of a log entry.
 pub fn entry(entry: &LogEntry) -> AdminReply {
     let (kind, data) = if Group::is_change(entry.kind) {
         let text = Group::change_of(entry).and_then(|change| self::change(&change, number));
@@ -32,7 +32,7 @@ fn number(node: NodeId) -> String {
     format!("number {node}")
 }
 
-/// Describes a change of voters, and its note for the members table.
+/// Describes a configuration change, including its change to the member table.
 fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
     let note = Note::decode(change.context.clone()).ok()?;
     let mut said: Vec<_> = change

@@ -26,12 +26,12 @@ use crate::users::Mark;
 use crate::write::batch::Side;
 use crate::write::staging;
 
-/// The most arguments of a read that is answered in the middle of an entry, if its keys may have to
-/// be fetched first.
+/// The maximum argument count of a read that runs while an entry is applied, if the read's keys may
+/// have to be fetched from disk first.
 const PLACED_ARGS_MAX: usize = 32;
 
-/// The largest answer that is placed between writes which rebuild its value. Each such answer keeps
-/// its own copy, and a full pipeline of them must fit into memory.
+/// The largest reply of a read that may run between writes that rebuild its value. Each such reply
+/// keeps its own copy, and a full pipeline of these replies must fit into memory.
 const REMADE_BYTES_MAX: usize = UNREAD_BYTES_MAX / PIPELINE_COMMANDS_MAX;
 
 /// A search in a log entry would run on every replica, and would delay all later writes.
@@ -39,7 +39,7 @@ const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported i
     that writes or watches keys; send them outside the transaction";
 
 impl Replica {
-    /// Takes one command of a client in.
+    /// Accepts one command from a client.
     pub fn submit(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
         // The router of a sharded node sends its internal commands through a client session.
         if self.is_stale(pipeline, call.consistency)
@@ -55,7 +55,7 @@ impl Replica {
         matches!(self.consistency(pipeline, requested), Consistency::Stale { .. })
     }
 
-    /// Takes a command in that the node itself issues. Unlike a client's stale read, the command
+    /// Accepts a command that the node itself issues. Unlike a client's stale read, the command
     /// does not subscribe this node to the leader's commit notifications.
     pub fn submit_internal(&mut self, pipeline: &Pipeline, call: &Call<'_>) {
         if let Some(refusal) = self.refusal(call.db, call.spec, call.args) {
@@ -99,8 +99,8 @@ impl Replica {
         });
     }
 
-    /// Exempts a blocking pop or the return of an element from the ordinary write timeout. Returns
-    /// false only if a planted bug has swallowed the command.
+    /// Exempts a blocking pop, or a command that puts a popped element back, from the ordinary
+    /// write timeout. Returns false only if a planted bug has swallowed the command.
     #[inline(never)]
     fn admit_pop(&mut self, pipeline: &Pipeline, call: &Call<'_>) -> bool {
         let returns = is_return(call.spec.id);
@@ -117,7 +117,7 @@ impl Replica {
         true
     }
 
-    /// Takes a transaction in. A transaction of reads that watches nothing goes behind the barrier.
+    /// Accepts a transaction. A read-only transaction without watched keys is served as a read.
     pub fn submit_transaction(&mut self, pipeline: &Pipeline, transaction: &Transaction) {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
@@ -167,7 +167,8 @@ impl Replica {
         });
     }
 
-    /// Attributes the session's next command to its user, and returns the command's mark.
+    /// Attributes the session's next command to its user, and returns the user ID and the
+    /// conditions (ACL version and scope) to log with the command.
     #[inline]
     fn identify(&mut self, pipeline: &Pipeline) -> Mark {
         let mark = Mark::of(self.keyspace(), pipeline);
@@ -176,7 +177,7 @@ impl Replica {
         mark
     }
 
-    /// Takes a command in that was not refused.
+    /// Starts a validated command, or holds it until the session's earlier commands allow it.
     fn take_in(
         &mut self,
         pipeline: &Pipeline,
@@ -204,7 +205,7 @@ impl Replica {
         self.wake();
     }
 
-    /// Saves a worker's command, so that the command can be retried after an outage.
+    /// Saves a command of a queue consumer, so that it can be retried after an outage.
     #[cold]
     fn save_copy(
         &self,
@@ -217,7 +218,7 @@ impl Replica {
         pipeline.save(kind_and_demand, part, self.now());
     }
 
-    /// Starts a session's held writes and the reads between them, as far as they are admitted.
+    /// Starts a session's held writes and the reads between them, while admission control allows.
     pub(crate) fn release_writes(&mut self, pipeline: &Pipeline) {
         while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
             self.execute(write);
@@ -226,9 +227,9 @@ impl Replica {
         }
     }
 
-    /// Classifies a read by how much it looks at. `count` is its number of arguments, or the total
-    /// of its transaction. Named keys can be prefetched with the entry; a scan can't, and takes
-    /// long.
+    /// Classifies a read by how much data it accesses. `count` is the argument count of the read or
+    /// of its whole transaction. Named keys can be prefetched with an entry, but a scan can't be
+    /// prefetched and is slow.
     fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
         if count > entry::LONG_ARGS || spec.flags.has(Flags::TRIED) {
             return ReadCost::Alone;
@@ -237,8 +238,8 @@ impl Replica {
         if is_short && reads_only_named_keys(spec, args) { ReadCost::Keys } else { ReadCost::Wide }
     }
 
-    /// A wide read is not placed if its view may keep another version of a large value, or if views
-    /// keep too much already.
+    /// Makes a wide read wait for earlier writes instead of taking a keyspace view between them, if
+    /// the view could pin another version of a large value, or views already pin too much memory.
     fn with_view(&self, pipeline: &Pipeline, read_cost: ReadCost) -> ReadCost {
         let is_placed = read_cost == ReadCost::Wide && pipeline.is_writing();
         if is_placed && (pipeline.is_remaking() || self.holds_too_much()) {
@@ -255,7 +256,7 @@ impl Replica {
             && (self.is_turn_spent() || !self.keyspace().is_quick(db, spec, args))
     }
 
-    /// True for a read with a large answer, as far as that can be told without reading the disk.
+    /// True if a read has a large reply, as far as is known without reading the disk.
     fn is_large(&self, call: &Call<'_>) -> bool {
         let keyspace = self.keyspace();
         let (budget, now_ms) = (self.read_budget(), keyspace.timestamp_ms());
@@ -263,14 +264,14 @@ impl Replica {
         matches!(answer, Ok(Read::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
     }
 
-    /// Places a read beside the last write that came in.
+    /// Adds a read to the write batch, before or after the most recent write.
     fn place_read(&mut self, side: Side, (waiter, part): Released) {
         self.keep_if_split_is_planned(&waiter, &part);
         let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
         self.writes.place(side, waiter, &part, keyspace);
     }
 
-    /// Continues the held commands of a session as far as possible; true if any has continued.
+    /// Starts as many held commands of a session as possible. Returns true if any has started.
     pub(crate) fn go_on(&mut self, pipeline: &Pipeline) -> bool {
         let mut any = false;
         while let Some(released) = pipeline.release(self.writes.takes_reads(), &self.reads.views) {
@@ -316,7 +317,7 @@ impl Replica {
         }
     }
 
-    /// Why this node can take nothing in at the moment.
+    /// Returns the error for all commands, if this replica currently can't accept any.
     pub(crate) fn failure(&self) -> Option<Error> {
         if let Some(reason) = &self.availability.stopped {
             return Some(Error::Stopped { reason: reason.clone().into() });
@@ -330,8 +331,8 @@ impl Replica {
         self.divergence.refusal()
     }
 
-    /// Why a command is refused before it is proposed. Every replica can apply a command that
-    /// passes.
+    /// Validates a command before it is proposed, and returns the rejection, if any. Every replica
+    /// can apply a command that passes.
     fn refusal(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Option<quorate_api::Answer> {
         if let Some(failure) = self.failure() {
             return Some(Err(failure));
@@ -377,7 +378,7 @@ impl Replica {
         None
     }
 
-    /// Executes or places a held command whose turn has come.
+    /// Starts a command that its session no longer holds, or adds it to a write batch as a read.
     fn execute_held(&mut self, released: Released) {
         let waiter = &released.0;
         if waiter.is_placed() {
@@ -396,8 +397,8 @@ impl Replica {
         self.execute(released);
     }
 
-    /// Keeps a released command that the cluster's first split may reject. Only the root group has
-    /// a layout, and only once that split is planned.
+    /// Saves a copy of a released command for resubmission, because the cluster's first split may
+    /// reject the command. Only the root group has a layout, and only once that split is planned.
     #[inline]
     fn keep_if_split_is_planned(&self, waiter: &Waiter, part: &[u8]) {
         if self.layout().is_some() {
@@ -412,8 +413,8 @@ impl Replica {
         self.wake();
     }
 
-    /// Passes a command whose turn has come to the writes, the staging or the reads. A write counts
-    /// as `commands` commands in its batch.
+    /// Passes a command that may start to the write batch, to staging or to the read path. A write
+    /// counts as `commands` commands in its batch.
     #[inline]
     fn route(&mut self, waiter: Waiter, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let on = &mut self.local;
@@ -448,7 +449,7 @@ fn encode(
     };
     let mut part = Vec::new();
     put(&mut part);
-    // The stored reply belongs to its user, even if the user's rights change.
+    // Seed with the user, not the ACL version: the stored reply outlives permission changes.
     let fingerprint = xxh3_64_with_seed(&part, mark.user);
     entry::put_once(out, &name.client, name.sequence, fingerprint);
     mark.conditions.put(out);

@@ -30,24 +30,24 @@ use crate::divergence::state::{DISPUTED, StateReport};
 use crate::effects::Effect;
 use crate::replica::Replica;
 
-/// How long the verdict waits for members that have not reported.
+/// How long a diverging node waits for missing reports before it declares a dispute.
 const VERDICT: Duration = Duration::from_secs(10);
-/// How long the verdict waits, once all have reported, for two reports about the same entry.
+/// How long it waits instead once all voters have reported, for two reports about the same entry.
 const SETTLED: Duration = Duration::from_secs(4);
-/// Digests that are remembered of each member.
+/// The number of recent digests that are kept per member.
 const DIGESTS: usize = 8;
 /// How long a stopping node waits for its verdict to be saved.
 pub const NOTING_MAX: Duration = Duration::from_secs(15);
-/// After this many entries, two members that have applied them can be compared.
+/// Two members that have both applied this many entries have a digest checkpoint to compare.
 const ENTRIES: u64 = 256;
 
-/// The damage that a start reports for an outvoted state.
+/// The corruption error that is reported at startup if a majority outvoted this node's state.
 pub const OUTVOTED: &str =
     "before the last stop, this node's state differed from that of a majority at the same index";
 
 impl Replica {
-    /// The checkpoint for the health report. Members report at different moments, but can be
-    /// compared only at the same entry, so a higher load selects from fewer, wider-spaced indexes.
+    /// The index and digest for the health report. Members report at different times but can be
+    /// compared only at the same index, so a higher load selects from fewer, wider-spaced indexes.
     pub fn checkpoint_to_tell(&mut self) -> Option<(Index, u64)> {
         let applied = self.machine.applied();
         let before = std::mem::replace(&mut self.divergence.told_up_to, applied);
@@ -76,7 +76,7 @@ impl Replica {
         }
     }
 
-    /// Takes the index and content hash that the scrub of member `from` has produced.
+    /// Records the index and content hash from the scrub of member `from`, and compares the hash.
     pub(crate) fn scrubbed_there(&mut self, from: NodeId, content: (Index, u64)) {
         self.divergence.told.entry(from).or_default().content = Some(content);
         self.compare_content();
@@ -96,14 +96,15 @@ impl Replica {
         }
     }
 
-    /// Judges the state at once: until the verdict, this node may answer from a wrong state.
+    /// Evaluates a mismatch immediately, because this node may be serving wrong data meanwhile.
     fn found_difference(&mut self) {
         let now = self.now();
         self.divergence.since.get_or_insert(now);
         self.judge_state();
     }
 
-    /// Acts on the reports of the others: once a second, and when a difference is found.
+    /// Decides from the other members' reports whether this node has diverged, and stops it if so.
+    /// Runs once a second, and when a mismatch is found.
     pub fn judge_state(&mut self) {
         let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
         else {
@@ -180,12 +181,12 @@ impl Replica {
         self.local.effects.push(Effect::Note(None));
     }
 
-    /// Since when a verdict is on its way to the disk.
+    /// When the node began to save its divergence verdict, if the write is still in progress.
     pub fn noting_since(&self) -> Option<Mono> {
         self.divergence.noting
     }
 
-    /// Takes the result of saving the verdict.
+    /// Handles the result of saving the divergence verdict.
     pub fn verdict_noted(&mut self, noted: io::Result<()>) {
         self.divergence.noting = None;
         if let Err(error) = noted {
@@ -194,8 +195,8 @@ impl Replica {
         }
     }
 
-    /// On each tick: a node that starts in a dispute needs new entries to be compared at, even if
-    /// no client writes.
+    /// Requests a new entry on each tick while this node's state is disputed after a restart. The
+    /// members need new entries to compare their digests, even if no client writes.
     pub(crate) fn tick_dispute(&mut self) {
         let is_open = |told: &StateReport| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;

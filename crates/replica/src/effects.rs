@@ -18,56 +18,56 @@ use quorate_keyspace::{Change, Flush};
 use crate::apply::machine::ClusterState;
 use crate::divergence::state::Verdict;
 
-/// Something that the node must do for its replica.
+/// An action that the node must perform for its replica.
 #[derive(Debug)]
 pub enum Effect {
-    /// An entry is applied that has changed the members, or that the node waits for.
+    /// The replica has applied an entry that changed the members, or that the node waits for.
     Applied(Box<Applied>),
-    /// A snapshot is installed. Holds the cluster state from before, and the snapshot's mark.
+    /// A snapshot was installed. Holds the previous cluster state and the snapshot's log position.
     Installed(Box<(ClusterState, SnapshotMark)>),
-    /// A piece of a snapshot with this many bytes is on the disk, or was dropped: there is space
-    /// for the next one.
+    /// A received snapshot chunk of this many bytes was written or dropped, which frees buffer
+    /// space for the next chunk.
     PieceTaken(usize),
     /// Role, term or leader have changed.
     RoleChanged,
     /// Keys have changed.
     Changed(Box<Changed>),
-    /// FLUSHALL, FLUSHDB or SWAPDB is applied.
+    /// FLUSHALL, FLUSHDB or SWAPDB was applied.
     Flushed(Box<Flushed>),
     /// A script has published a message.
     Publish(Message),
-    /// The verdict on the state must be saved, or removed.
+    /// Save this result of the divergence check, or delete the saved result if `None`.
     Note(Option<Verdict>),
-    /// The node can't go on.
+    /// The node must stop, for this reason.
     Stop(String),
 }
 
-/// An entry that is applied.
+/// Describes an applied log entry.
 #[derive(Debug)]
 pub struct Applied {
     /// The entry.
     pub entry: Committed,
     /// The cluster state before the entry, if the entry changed the members.
     pub before: Option<ClusterState>,
-    /// With this entry the replica has begun to lead.
+    /// True if applying this entry has made the replica the active leader.
     pub leads: bool,
 }
 
-/// A flush that is applied.
+/// Describes an applied FLUSHALL, FLUSHDB or SWAPDB.
 #[derive(Debug)]
 pub struct Flushed {
-    /// Its entry.
+    /// The index of the log entry.
     pub index: Index,
-    /// What it has done.
+    /// The operation that was applied.
     pub flush: Flush,
-    /// Its client, if that is one of this node.
+    /// The client that sent the command, if it is connected to this node.
     pub sender: Option<Rc<Sender>>,
 }
 
-/// What an entry or a snapshot has done to keys.
+/// The key changes caused by an entry or a snapshot.
 #[derive(Debug, Default)]
 pub struct Changed {
-    /// The entry.
+    /// The log index of the entry or snapshot.
     pub index: Index,
     /// The changes, in their order.
     pub changes: Vec<Change>,
@@ -77,7 +77,7 @@ pub struct Changed {
 }
 
 impl Changed {
-    /// The number with which the command of this `revision` was signed, if it was.
+    /// The signature of the session that wrote `revision`, if that session signs its writes.
     pub fn author_of(&self, revision: u64) -> Option<u64> {
         let next = self.authors.partition_point(|(revisions, _)| revisions.end <= revision);
         let (revisions, author) = self.authors.get(next)?;
@@ -85,7 +85,7 @@ impl Changed {
     }
 }
 
-/// Effects that wait for the node.
+/// The queue of effects that the node has not performed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     waiting: VecDeque<Effect>,
@@ -97,8 +97,8 @@ impl Effects {
         self.waiting.push_back(effect);
     }
 
-    /// Hands over the flushes of an entry. Those up to `told_to` are replayed after a restart,
-    /// unless a client waits for them.
+    /// Queues the flushes of an entry. Flushes up to `told_to` are replays after a restart, so they
+    /// are skipped unless a client waits for them.
     #[inline]
     pub(crate) fn push_flushes(&mut self, flushes: Vec<Flushed>, told_to: Index) {
         for flushed in flushes {
@@ -118,18 +118,18 @@ impl Effects {
         self.waiting.pop_front()
     }
 
-    /// True while nothing may be applied.
+    /// True while the replica must not apply entries.
     pub(crate) fn are_pausing(&self) -> bool {
         self.is_paused
     }
 
-    /// True when a pause ends: the node has done all that waited.
+    /// Ends the pause if the node has taken all queued effects. Returns true if a pause ended.
     pub(crate) fn end_pause(&mut self) -> bool {
         self.waiting.is_empty() && std::mem::take(&mut self.is_paused)
     }
 }
 
-/// This node has stopped for good.
+/// A fatal error that stops this node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Stop(pub String);

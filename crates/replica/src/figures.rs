@@ -12,7 +12,7 @@ use crate::snapshots::Durability;
 use crate::timings::Timings;
 
 impl Replica {
-    /// The figures of this replica. The node fills in the other fields.
+    /// Returns a status with this replica's metrics. The node fills in the other fields.
     pub fn status(&self) -> Status {
         let mut status = Status {
             group: self.id.0,
@@ -46,7 +46,7 @@ impl Replica {
         &self.writes.origins.0
     }
 
-    /// Why a member does not catch up, if one does not.
+    /// Explains which members are failing to catch up and why, if there are any.
     pub fn not_catching_up(&self) -> Option<String> {
         self.catching_up.findings(self.now())
     }
@@ -64,10 +64,10 @@ impl Replica {
             .or_else(|| self.availability.refused_by_others(self.group.as_ref(), self.now()))
     }
 
-    /// The causes for which this replica refuses writes at the moment, except the lack of a leader.
+    /// The reasons why this replica currently rejects writes, other than a missing leader.
     ///
-    /// Invariant: whatever can refuse writes for longer than a command waits is listed here.
-    /// The exception is a quota, which restricts one application on a healthy cluster.
+    /// Invariant: every condition that can reject writes for longer than a command waits is listed
+    /// here. The exception is a quota, which restricts one application on a healthy cluster.
     pub fn refusals(&self) -> AlarmKinds {
         let (now, patience, log) = (self.now(), self.settings.patience, self.log.borrow());
         let is_over_memory = (self.is_over_memory() && !self.can_free_memory())
@@ -90,13 +90,13 @@ impl Replica {
         kinds
     }
 
-    /// How long writes have taken since the start.
+    /// The write latencies since startup.
     pub fn timings(&self) -> &Timings {
         &self.timings
     }
 
-    /// True while what was committed before the start is being applied, and no other member could
-    /// answer meanwhile.
+    /// True while this node replays entries that were committed before startup, and knows no other
+    /// leader that could serve clients meanwhile.
     pub fn is_loading(&self) -> bool {
         let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
         else {
@@ -177,7 +177,7 @@ impl Replica {
         status.raised_alarms = keyspace.raised_alarms();
         status.has_garbage = keyspace.has_garbage();
         status.lazily_freed = counters.freed;
-        // If the record is not in memory, the figure is not worth waiting for the disk.
+        // Report 0 if the record is not in memory: the metric is not worth a disk read.
         status.scripts = keyspace.code().script_count().unwrap_or_default();
         status.lua_memory_bytes =
             self.scripts.lua.as_ref().map_or(0, |lua| lua.memory_bytes() as u64);

@@ -21,19 +21,20 @@ impl Local {
         self.catalog().split().map(|record| record.stage)
     }
 
-    /// True when SPLIT is the last entry that was applied.
+    /// True if the last applied entry is the SPLIT step, in which the parent gives up the slots.
     pub fn has_just_split(&self) -> bool {
         matches!(self.stage(), Some(Stage::Made { at, .. }) if at == self.applied())
     }
 
-    /// The log after this entry is kept for a late learner, as far as there is space. Every member
-    /// does so, because any may lead next.
+    /// The index after which the log is retained for a lagging split learner, if disk space allows.
+    /// Every member retains the log, because any member may become the leader.
     pub(crate) fn kept_for_split(&self) -> Option<Index> {
         let Some(Stage::Made { kept_after, .. }) = self.stage() else { return None };
         Some(kept_after)
     }
 
-    /// True unless `to` may be the learner of a split, and the state at `index` too late for it.
+    /// True if a snapshot at `index` may be sent to `to`. A node that is, or may be, a split
+    /// learner must only receive a state from before the SPLIT entry.
     pub(crate) fn may_send_state(&self, to: NodeId, index: Index) -> bool {
         let is_known = index <= self.applied();
         if !self.members().is_forking(to) {
@@ -45,14 +46,15 @@ impl Local {
         }
     }
 
-    /// The keys that have expired, and that were evicted, in this member's own group.
+    /// The numbers of expired and evicted keys, excluding those counted for the parent shard.
     pub(crate) fn expired_and_evicted(&self) -> (u64, u64) {
         let all = self.keyspace().counters();
         let parents = if self.is_forking() { all } else { self.counted_for_parent };
         (all.expired.saturating_sub(parents.expired), all.evicted.saturating_sub(parents.evicted))
     }
 
-    /// True if this learner could not take part in the child's first election yet.
+    /// True if this split learner is not ready for the new shard's first election, because it is
+    /// not connected to all planned learners or has not compared wall clocks.
     pub(crate) fn misses_learners(&self) -> bool {
         let is_linked =
             |node| node == self.node || (self.is_reachable(node) && self.has_bulk_link(node));
@@ -63,20 +65,20 @@ impl Local {
 }
 
 impl Replica {
-    /// Makes this the learner of a split that becomes the shard `child`, unless it has forked
-    /// already; `None`: an ordinary member. Must come before [`Replica::join`].
+    /// Makes this replica a split learner that will join shard `child`, unless it has already
+    /// forked. `None` makes it an ordinary member. Call this before [`Replica::join`].
     pub fn fork_into(&mut self, child: Option<ShardId>) {
         let own = self.catalog().ownership().map(|owner| owner.shard);
         self.local.forks_into = child.filter(|_| child != own);
     }
 
-    /// A learner that forked before it knew the others' clocks could ask for no votes, and the
-    /// child's slots would wait for an election timeout.
+    /// Records whether this node has compared its wall clock with the others. A learner that forked
+    /// earlier could not campaign, and the new shard would wait for an election timeout.
     pub fn set_knows_clocks(&mut self, knows: bool) {
         self.local.knows_clocks = knows;
     }
 
-    /// The group has just started.
+    /// Makes the newly started Raft instance of a split learner wait for the SPLIT entry.
     pub(crate) fn await_fork(&mut self) -> Result<(), Stop> {
         let Local { forks_into: Some(_), group: Some(group), .. } = &mut self.local else {
             return Ok(());
@@ -85,7 +87,7 @@ impl Replica {
         self.fork_if_due()
     }
 
-    /// After a change of members, or a snapshot.
+    /// Advances a split after a configuration change or a snapshot was applied.
     pub(crate) fn follow_split(&mut self, may_have_split: bool) -> Result<(), Stop> {
         if may_have_split {
             self.tickets.end_foreign_waits(&mut self.local);
@@ -93,7 +95,8 @@ impl Replica {
         self.fork_if_due()
     }
 
-    /// Appends FORK behind SPLIT, and ends the wait when the state is the child's.
+    /// In a split learner: appends the FORK entry once SPLIT is applied, and completes the fork
+    /// once the state belongs to the new shard.
     fn fork_if_due(&mut self) -> Result<(), Stop> {
         let now = self.now();
         let Local { forks_into, group, machine, observer, node, .. } = &mut self.local;
@@ -123,10 +126,10 @@ impl Replica {
         group.fork(index, term, &change).map_err(|error| stop_for_fork(&error))
     }
 
-    /// On the parent's leader: asks the learners to say when they have applied all that is
-    /// committed, and could elect a leader. For a while, no entry for them is held back. The
-    /// members that keep up are asked, too: their machines must have a router before the root's
-    /// SPLIT.
+    /// On the parent's leader: asks the split learners to confirm when they have applied this
+    /// node's applied index and could elect a leader. Their appends are briefly sent without
+    /// batching. Caught-up members are asked too, because their nodes need a router before the root
+    /// group applies SPLIT.
     pub fn ask_learners(&mut self) {
         let (now, index, on) = (self.now(), self.applied(), &mut self.local);
         let Some(group) = on.group() else { return };
@@ -141,12 +144,12 @@ impl Replica {
         on.wake();
     }
 
-    /// True when all have answered [`Replica::ask_learners`].
+    /// True when all members that [`Replica::ask_learners`] asked have confirmed.
     pub fn have_learners_answered(&self) -> bool {
         self.awaited_learners.is_empty()
     }
 
-    /// A member has applied the entry at `index`.
+    /// Records that member `from` has applied the entry at `index`.
     pub(crate) fn learner_has(&mut self, from: NodeId, index: Index) {
         self.awaited_learners.retain(|node, awaited| *node != from || *awaited > index);
     }

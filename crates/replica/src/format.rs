@@ -14,10 +14,10 @@ use quorate_consensus::peers::Formats;
 /// Formats 1 to 5 are released and must not change. Any change to replicated state needs format 6.
 pub const FORMATS: Formats = Formats { lowest: 1, highest: 6 };
 
-/// The record's name in the system space; without it the format is 1.
+/// The key of the system record that stores the format. Without the record, the format is 1.
 pub(crate) const RECORD: &[u8] = quorate_keyspace::CLUSTER_FORMAT;
 
-/// The record's bytes.
+/// Encodes the format record.
 pub fn encode(format: u64) -> bytes::Bytes {
     let mut out = Vec::new();
     put_varint(&mut out, format);
@@ -32,7 +32,7 @@ pub fn decode(bytes: bytes::Bytes) -> Result<u64, DecodeError> {
     Ok(format)
 }
 
-/// Why a binary that works with `formats` can't take part in a cluster of `format`.
+/// Explains why a binary that supports `formats` can't join a cluster of `format`, if it can't.
 pub fn mismatch(format: u64, formats: Formats) -> Option<String> {
     let Formats { lowest, highest } = formats;
     if format > highest {

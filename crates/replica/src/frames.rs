@@ -15,23 +15,25 @@ use crate::tickets::message::TicketMessage;
 #[allow(missing_docs, reason = "what each carries is said in its first line")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// Writes for the leader of `term`; another term refuses them.
+    /// A batch of writes for the leader of `term`. A leader of another term rejects the batch.
     Forward { term: Term, number: u64, parts: Bytes },
     /// A forwarded batch was certainly not proposed.
     Refused { number: u64, why: Refusal },
-    /// Asks for a read index. `lease`: the leader may answer on its lease, without a round. The
-    /// sender has voted in no term after `term`; 0 means that it makes no such promise.
+    /// Requests a read index. If `lease` is set, the leader may rely on its lease instead of a
+    /// quorum round. The sender has voted in no term after `term`; 0 makes no such promise.
     ReadAsk { number: u64, lease: bool, term: Term },
     /// The read index, with the leader's time. It also serves as a [`Frame::Committed`], unless
     /// `term` is 0.
     ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term },
     /// The leader of `term` has committed up to `index`.
     Committed { index: Index, term: Term },
-    /// Clients of the sender wait for changes: tell it each commit for a while.
+    /// The sender's clients wait for changes, so the leader should announce each commit for a
+    /// while.
     Watching,
-    /// A read has met a key that expires by `timestamp_ms`: commit that time.
+    /// Asks the leader to commit `timestamp_ms`, because a read found a key that expires by then.
     TimestampRequest { timestamp_ms: u64 },
-    /// Once a second to everybody: the wall clock, and the digest at a checkpoint.
+    /// A health report, sent to the other members once a second. Includes the sender's wall clock
+    /// and its state digest at a checkpoint.
     Health {
         wall_ms: u64,
         checkpoint: Option<(Index, u64)>,
@@ -39,77 +41,78 @@ pub enum Frame {
         lagging: bool,
         disk_delay_ms: u64,
         alarms: u64,
-        /// About the sender's machine; encoded by the node.
+        /// Further information about the sender's node, encoded by the node.
         more: Bytes,
     },
     /// An administrative request for the leader, encoded by the node.
     AdminAsk { number: u64, request: Bytes },
-    /// You were removed from the cluster.
+    /// Notifies the receiver that it was removed from the cluster.
     Removed,
     /// A read for the leader to execute, from a member whose disk is full.
     ReadPass { number: u64, part: Bytes },
-    /// The answer to [`Frame::ReadPass`], true at `index`; encoded by `forwarded_reads`.
+    /// The reply to [`Frame::ReadPass`], valid at `index` and encoded by `forwarded_reads`.
     ReadPassed { number: u64, index: Index, answer: Bytes },
-    /// The hash over all records at `index`.
+    /// The result of the sender's scrub: the hash of all records at `index`.
     Scrubbed { index: Index, hash: u64 },
-    /// Batch `number` is not lost: it waits for a script, its own or another batch's.
+    /// Forwarded batch `number` is not lost, but waits for a script in this or another batch.
     Trying { number: u64 },
-    /// The forwarded write `number` has run for so many microseconds in its trial.
+    /// The leader's trial execution of forwarded write `number` took `us` microseconds.
     Executed { number: u64, us: u64 },
-    /// The answer to [`Frame::AdminAsk`].
+    /// The response to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
-    /// A message for subscribers.
+    /// A Pub/Sub message for the receiver's subscribers.
     Publish { message: Message },
     /// The sender's subscriber counts, encoded by the node. With `is_first` they replace all
     /// earlier ones.
     Subscriptions { is_first: bool, counts: Bytes },
-    /// About clients that wait.
+    /// A message about blocked commands, such as BLPOP.
     Tickets { message: TicketMessage },
-    /// Asks the receiver to confirm when it has applied this entry, which has changed users.
+    /// Asks the receiver to confirm when it has applied `index`, for an ACL change or a split.
     UsersAsk { index: Index },
-    /// The answer: the sender has applied the entry at `index`.
+    /// Confirms that the sender has applied the entry at `index`.
     UsersHave { index: Index },
-    /// For eviction: the memory that the sender's data take (0 on a disk), and what it has read,
-    /// encoded by [`quorate_keyspace::Usage`].
+    /// Input for eviction: the memory use of the sender's data (0 with the disk engine), and its
+    /// key reads, encoded by [`quorate_keyspace::Usage`].
     Usage { applied: Index, bytes: u64, reads: Bytes },
     /// Asks for a [`Frame::Pong`], to measure the round trip.
     Ping { sent_ns: u64 },
-    /// The answer, with the same time.
+    /// The response to a ping, which echoes `sent_ns`.
     Pong { sent_ns: u64 },
-    /// The receiver of a snapshot is at work on it. With a `refusal`: why it will not take it.
+    /// The receiver of a snapshot is still processing it, or rejects it for the reason `refusal`.
     Transfer { transfer: u64, refusal: String },
-    /// The sender of a snapshot asks how far it has got, because the link has broken.
+    /// The sender of a snapshot asks for the offset at which to resume after a broken connection.
     TransferAsk { transfer: u64 },
-    /// The answer: so many bytes have arrived.
+    /// The receiver of a snapshot reports that `offset` bytes have arrived.
     TransferAt { transfer: u64, offset: u64 },
-    /// From the leader: which members don't catch up, and why. Empty when all do again.
+    /// From the leader: which members fail to catch up, and why. Empty once all have recovered.
     Behind { text: String },
-    /// How far the archive is, and what the sender can do for it; encoded by the node.
+    /// The sender's archiving progress and ability to archive, encoded by the node.
     Archive { report: Bytes },
-    /// To the leader: the sender is in another zone than the table says.
+    /// To the leader: the sender's zone, which differs from its zone in the member table.
     Zone { zone: String },
-    /// From the leader: an operator has chosen who leads, so the policy must leave that alone.
+    /// From the leader: an operator chose the leader, so the member policy must not move
+    /// leadership.
     LeaderChosen,
-    /// With shards, from the leader to those without a vote: it can't reach this member.
+    /// From the leader of a sharded cluster to the learners: the leader can't reach `node`.
     Missed { node: NodeId },
-    /// To the root's leader: a machine's load, and its shards; encoded by the node.
+    /// To the root group's leader: the sender's load and shards, encoded by the node.
     Report { report: Bytes },
-    /// The answer: those of all machines.
+    /// From the root group's leader: the load and shard reports of all nodes.
     Table { table: Bytes },
 }
 
 /// Why a forwarded batch was not proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The leader of its term no longer leads. The next one may take it.
+    /// The receiver is not the leader of the batch's term. The next leader may accept the batch.
     NotLeader,
     /// The leader's disk is full.
     Full,
-    /// The leader has too much to do.
+    /// The leader is overloaded.
     Busy,
-    /// It does not fit into a log segment, and never will.
+    /// The batch does not fit into a log segment, so a retry can't succeed.
     TooLarge,
-    /// It arrived after a later batch, or is malformed. It must not be sent again.
+    /// The batch arrived after a later batch, or is malformed. It must not be sent again.
     Unusable,
     /// A script has blocked writes for longer than the busy reply threshold.
     Script,
@@ -136,7 +139,7 @@ impl Refusal {
 }
 
 impl Frame {
-    /// True if clients of its sender wait for entries, or soon will.
+    /// True if the frame shows that the sender's clients wait for entries, or soon will.
     pub(crate) fn is_for_clients(&self) -> bool {
         matches!(
             self,
@@ -151,7 +154,7 @@ impl Frame {
         )
     }
 
-    /// Appends the bytes that travel.
+    /// Appends the frame's wire encoding to `out`.
     pub fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut head = |tag: u8, numbers: &[u64]| {
             out.push(tag);
@@ -326,7 +329,7 @@ fn read_health(reader: &mut Reader) -> Result<Frame, DecodeError> {
     })
 }
 
-/// A term at the end of a frame, which earlier versions do not send.
+/// Reads the term at the end of a frame, or 0 if an earlier version has omitted it.
 fn read_last_term(reader: &mut Reader) -> Result<Term, DecodeError> {
     Ok(Term(if reader.left() == 0 { 0 } else { reader.varint()? }))
 }

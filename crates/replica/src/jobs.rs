@@ -19,12 +19,12 @@ use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::landing::NotTaken;
 use crate::snapshots::source::{ReadPiece, Unreadable};
 
-/// Why an entry's keys are read.
+/// The reason why a worker thread fetches an entry's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum For {
-    /// So that they are in memory when its turn comes.
+    /// To prefetch the keys for an entry that will be applied later.
     Later,
-    /// It is the entry's turn, so the records must be held.
+    /// The entry is next to be applied, so the fetched records must be kept in memory.
     Now,
 }
 
@@ -37,60 +37,60 @@ pub(crate) enum Job {
     },
     /// This node's own snapshot file of this index was read again, to check it for damage.
     Checked(Index, Result<(), SnapshotError>),
-    /// A piece is on the disk, or was dropped: its payload had this many bytes.
+    /// A received snapshot chunk with this many payload bytes was written or dropped.
     PieceTaken(usize),
-    /// How many bytes of a snapshot have arrived, for its sender.
+    /// The number of snapshot bytes received so far, to be reported to the sender `to`.
     TransferAt {
         to: NodeId,
         transfer: u64,
         offset: u64,
     },
-    /// The transfer of a snapshot has ended.
+    /// An incoming snapshot transfer has ended.
     Received {
         from: NodeId,
         transfer: u64,
         restored: Result<(Arrival, Box<Restored>), NotTaken>,
     },
-    /// Old entries for a follower.
+    /// Old log entries that were read for a lagging follower.
     Fetched(Fetch, Result<Vec<LogEntry>, LogError>),
     EngineWorked,
-    /// The read set of the entry at this index.
+    /// The fetched records that the entry at this index reads.
     KeysRead(Index, FetchedRecords, For),
-    /// The deferred reads with this number.
+    /// The replies of the batch of deferred reads with this number.
     Read(u64, Result<Answered, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
-    /// The keys of a trial that has yet to run.
+    /// The fetched records for a trial execution that has not run yet.
     FetchedForTrial {
         number: u64,
         fetched: FetchedRecords,
     },
-    /// A trial on the lane has ended.
+    /// A trial execution has finished on a worker thread.
     Tried {
         number: u64,
         made: Box<Result<Made, ApplyError>>,
         fetched: FetchedRecords,
     },
-    /// How cold the evictable keys are.
+    /// A sample of how cold the evictable keys are.
     ColdnessSampled(Result<crate::memory_share::Profile, EngineError>),
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
-    /// The grown usage table, and the old one that it was built from.
+    /// The enlarged key usage table, and the old table that it was built from.
     UsageGrown(Box<Usage>, Arc<Usage>),
-    /// A long entry is applied.
+    /// A worker thread has applied a long entry.
     AppliedOnLane(Box<Returned>),
-    /// The keys of entries that wait to be applied.
+    /// The keys that the committed but unapplied entries write.
     WriteSet(Result<Box<WriteSet>, EngineError>),
-    /// The records of the sources of a command that may have to be staged.
+    /// The fetched source keys of a command that may have to be staged as many short writes.
     SourcesRead(u64, FetchedRecords),
     /// The plan for the staged object with this id.
     Planned(u64, Result<Planned, EngineError>),
-    /// A part of the content was read again; whether more is left.
+    /// The scrub has hashed another chunk of the state. The flag is true if more remains.
     ContentScrubbed(Box<Walk>, Result<bool, EngineError>),
-    /// A part of the log was read again.
+    /// The scrub has reread these log entries.
     LogScrubbed(Result<Vec<LogEntry>, LogError>),
 }
 
-/// The result of a job, on its way through the node to [`crate::Replica::take_report`].
+/// The result of a job, which the node passes to [`crate::Replica::take_report`].
 pub struct Report(pub(crate) Job);
 
 impl std::fmt::Debug for Report {
@@ -110,18 +110,18 @@ impl std::fmt::Debug for Jobs {
 }
 
 impl Jobs {
-    /// `tell` is called on a lane's thread.
+    /// Creates a job runner. Worker threads call `tell` with each result.
     pub fn new(tell: Arc<dyn Fn(Report) + Send + Sync>) -> Self {
         Self(tell)
     }
 
-    /// Does `job` on `lane`.
+    /// Runs `job` on the worker thread `lane`, and sends its result to the node.
     pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Job + Send + 'static) {
         let jobs = self.clone();
         lane.submit(Box::new(move || jobs.tell(job())));
     }
 
-    /// Called on a lane: it has finished `job`.
+    /// Sends the result of a job to the node. Called on a worker thread.
     pub(crate) fn tell(&self, job: Job) {
         (self.0)(Report(job));
     }

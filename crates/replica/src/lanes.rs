@@ -6,15 +6,15 @@ use std::cell::Cell;
 use quorate_engine::{Engine, Work, WorkKind};
 use quorate_env::{Lane, Tasks};
 
-/// The number of lanes that read from the device in parallel.
+/// The number of worker threads that read from the disk in parallel.
 const DEVICE_READERS: usize = 4;
 
-/// One lane for each kind of work, so that a long job delays only jobs of its own kind.
+/// One worker thread per kind of work, so that a long job delays only jobs of its own kind.
 pub struct Lanes {
-    /// Only for engines that wait for a device.
+    /// The flush and compaction threads. Only disk engines have them.
     pub(crate) engine: Option<EngineLanes>,
     readers: Vec<Box<dyn Lane>>,
-    /// Counts the jobs for readers.
+    /// The number of read jobs so far, for round-robin scheduling.
     reader_jobs: Cell<usize>,
     pub(crate) long_reads: Box<dyn Lane>,
     garbage: Box<dyn Lane>,
@@ -28,11 +28,11 @@ pub struct Lanes {
     pub(crate) scrub: Box<dyn Lane>,
 }
 
-/// The lanes for the background work of engines.
+/// The worker threads for the background work of disk engines.
 pub(crate) struct EngineLanes {
     flush: Box<dyn Lane>,
     compact: Box<dyn Lane>,
-    /// A separate lane, because a background thread can't get back the priority it has given up.
+    /// A separate thread, because a background thread can't get back the priority it has given up.
     compact_urgently: Box<dyn Lane>,
 }
 
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Lanes {
 }
 
 impl Lanes {
-    /// Starts the lanes for replicas whose engines are of the same kind as `engine`.
+    /// Starts the threads for replicas whose engines are of the same kind as `engine`.
     pub fn start(tasks: &dyn Tasks, engine: &dyn Engine) -> Self {
         let engine = engine.background().map(|_| EngineLanes::start(tasks));
         let readers = if engine.is_some() {
@@ -86,14 +86,14 @@ impl Lanes {
         }
     }
 
-    /// The lane for the next job of reading. The readers take turns.
+    /// Selects the thread for the next read job, round-robin.
     #[expect(clippy::indexing_slicing, reason = "there is at least one")]
     pub(crate) fn reader(&self) -> &dyn Lane {
         self.reader_jobs.set(self.reader_jobs.get().wrapping_add(1));
         &*self.readers[self.reader_jobs.get() % self.readers.len()]
     }
 
-    /// Frees a large value off the loop.
+    /// Frees a large value on a worker thread.
     pub(crate) fn free(&self, garbage: Box<dyn Send>) {
         self.garbage.submit(Box::new(move || drop(garbage)));
     }

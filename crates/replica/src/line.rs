@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The numbers of the [`Place`]s that exist, on any threads. A clone is the same line.
+/// A FIFO queue of [`Place`] numbers. Clones share the queue across threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Line(Arc<Mutex<BTreeSet<u64>>>);
 
@@ -12,7 +12,7 @@ impl Line {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place behind all others.
+    /// Joins the end of the queue.
     pub(crate) fn join(&self) -> Place {
         let mut numbers = self.lock();
         let number = numbers.last().map_or(0, |last| last + 1);
@@ -21,7 +21,7 @@ impl Line {
     }
 }
 
-/// A place in a line, until it is dropped.
+/// A position in the queue, held until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
     line: Line,
@@ -29,7 +29,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Once this is true, it stays so.
+    /// True if this position is first. It then stays first.
     pub(crate) fn is_first(&self) -> bool {
         self.line.lock().first() == Some(&self.number)
     }

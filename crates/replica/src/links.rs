@@ -19,9 +19,9 @@ use crate::write::bundles::Bundles;
 /// The cluster format from which all members know [`Frame::Committed`] and [`Frame::Watching`].
 pub(crate) const COMMITTED_FORMAT: u64 = 3;
 
-/// While more than this waits on a link, no pieces of snapshots or old entries are read for it.
+/// While a link has more bytes queued than this, no snapshot chunks or old entries are read for it.
 const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// An append is large from this size on.
+/// The size from which an append counts as large, so that its retransmissions are throttled.
 const LARGE_BYTES: usize = 16 * 1024;
 
 /// The connections to the other members.
@@ -83,7 +83,7 @@ pub(crate) struct Links {
     group: GroupId,
     transport: Option<Rc<dyn Transport>>,
     bundles: Bundles<Outgoing>,
-    /// The first entry of the last large append, for each member that has had one lately.
+    /// The first index of the last large append that was sent to each member.
     last_large: BTreeMap<NodeId, Option<Index>>,
     pub(crate) commits: Commits,
 }
@@ -102,12 +102,12 @@ impl Links {
         self.transport.as_ref().is_some_and(|it| it.is_up(to, link))
     }
 
-    /// The bytes that wait on the bulk link.
+    /// The number of bytes queued on the bulk link to `to`.
     pub(crate) fn queued_bytes(&self, to: NodeId) -> usize {
         self.transport.as_ref().map_or(0, |it| it.queued_bytes(to, LinkKind::Bulk))
     }
 
-    /// True while the bulk link has enough to send.
+    /// True while the send queue of the bulk link to `to` is over its limit.
     pub(crate) fn is_busy(&self, to: NodeId) -> bool {
         self.queued_bytes(to) > QUEUED_BYTES_MAX
     }
@@ -122,12 +122,13 @@ impl Links {
         self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write))
     }
 
-    /// False when the link is down.
+    /// Queues `frame` for `to`. Returns false if the link is down.
     pub(crate) fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
         self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
     }
 
-    /// Sends Raft's `messages`, except for appends that wait for their bundle.
+    /// Sends Raft's `messages`, except for appends that are delayed to be sent together as a
+    /// bundle.
     pub(crate) fn send_raft(
         &mut self,
         messages: &mut Vec<Outgoing>,
@@ -156,16 +157,16 @@ impl Links {
         self.send_now(due, group);
     }
 
-    /// True if `append` repeats the last large one while the link still has bytes queued. Until a
-    /// member has answered its first append, Raft repeats it after each heartbeat, and on a slow
-    /// link the copies would take far longer than the entries that the member lacks.
+    /// True if `append` repeats the last large append while the link still has bytes queued. Until
+    /// a member has acknowledged its first append, Raft repeats it after each heartbeat, and on a
+    /// slow link the copies would take far longer than the entries that the member is missing.
     #[cold]
     fn is_repeated_too_soon(&mut self, append: &Outgoing) -> bool {
         let first = append.first_entry();
         self.last_large.insert(append.to, first) == Some(first) && self.queued_bytes(append.to) > 0
     }
 
-    /// Sends the bundles that somebody waits for.
+    /// Sends the delayed appends if a commit is overdue, or if this node is not the leader.
     pub(crate) fn send_bundles(
         &mut self,
         clock: &dyn Clock,
@@ -187,14 +188,14 @@ impl Links {
         self.send_now(due, group);
     }
 
-    /// `node` has clients of its own, so its appends must not wait.
+    /// Stops delaying the appends for `node` for a while, because its own clients wait for them.
     pub(crate) fn hurry(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
         let mut due = Vec::new();
         self.bundles.hurry(node, now, &mut due);
         self.send_now(due, group);
     }
 
-    /// The bulk link to `node` is down.
+    /// Handles the loss of the bulk link to `node`, and sends all delayed appends.
     pub(crate) fn lose(&mut self, node: NodeId, clock: &dyn Clock, group: &mut Option<Group>) {
         let mut due = Vec::new();
         self.last_large.remove(&node);
@@ -224,12 +225,13 @@ impl Links {
         }
     }
 
-    /// `node` waits for the entry at `index`, and must hear of its commit at once.
+    /// Schedules a notification to `node` for the moment at which the entry at `index` commits.
     pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
         self.commits.owe(node, index);
     }
 
-    /// Tells the commit index to the members that wait for it. True if Raft has messages then.
+    /// Sends the commit index to the members that wait for it. Returns true if this has queued Raft
+    /// messages, which the caller must send.
     pub(crate) fn announce_commit(
         &mut self,
         clock: &dyn Clock,
@@ -254,7 +256,7 @@ impl Links {
             }
             return false;
         }
-        // A heartbeat tells each member no more than it has acknowledged.
+        // A heartbeat carries no commit index beyond the entries that its receiver acknowledged.
         let progress = group.progress();
         let due = self.commits.take_due(|node| {
             let member = progress.iter().find(|member| member.node == node);

@@ -3,15 +3,15 @@
 use quorate_api::Reply;
 use quorate_api::channels::Inquiry;
 
-/// Answers an inquiry. It reports upcoming work to its second argument, in steps of about a
+/// Executes a Pub/Sub query. It reports upcoming work to its second argument, in steps of about a
 /// nanosecond, and gives up the search if that callback returns `None`.
 pub type Inquirer =
     Box<dyn Fn(&Inquiry, &mut dyn FnMut(usize) -> Option<()>) -> Option<Reply> + Send>;
 
 /// The subscribers of all members, as far as this node knows them.
 pub trait Listeners {
-    /// Answers from the present counts, on any thread.
+    /// Returns a snapshot of the current counts that any thread can query.
     ///
-    /// Must: cost little, however many subscriptions there are.
+    /// Must be cheap, however many subscriptions there are.
     fn frozen(&self) -> Inquirer;
 }

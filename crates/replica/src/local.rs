@@ -42,61 +42,61 @@ use crate::timestamp::TimestampClock;
 const RESERVE_SHARE: u64 = 8;
 pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
-/// While a leader has a majority, commands wait this many times as long as they wait for a leader.
+/// While a leader has a majority, the command timeout is multiplied by this factor.
 const WAIT_MAX_TIMES: u32 = 10;
 
 /// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
 /// one for the vote itself.
 const CHANGE_TIMEOUTS: u32 = 3;
 
-/// The state that every part of a replica may use.
+/// The context that all components of a replica share.
 pub struct Local {
-    /// Its group.
+    /// The ID of the replica's Raft group.
     pub(crate) id: GroupId,
     pub(crate) env: Env,
     /// Set only in the simulator.
     pub(crate) observer: Option<Rc<dyn Observer>>,
     pub(crate) settings: Settings,
-    /// This node's number; 0 while it is in no cluster.
+    /// This node's member ID, or 0 if the node has not joined a cluster.
     pub(crate) node: NodeId,
-    /// Its cluster; 0 while it is in none.
+    /// The cluster ID, or 0 if the node has not joined a cluster.
     pub(crate) cluster: ClusterId,
-    /// Its name.
+    /// The node's name.
     pub(crate) name: String,
     /// A random number, chosen at start. Request numbers begin here, so that none repeats after a
     /// restart. It also identifies this process in handshakes.
     pub(crate) epoch: u64,
-    /// In the learner of a split, until it has forked: the shard that it becomes a member of.
+    /// The shard that this replica will join, if it is a split learner that has not forked yet.
     pub(crate) forks_into: Option<ShardId>,
-    /// It has compared its wall clock with those of the voters, and so knows whether it may lead.
+    /// True once this node has compared wall clocks with the voters, and so knows if it may lead.
     pub(crate) knows_clocks: bool,
-    /// What it had counted when it forked. The parent's member has counted the same.
+    /// The keyspace counters at the fork. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
-    /// The state of removed members.
+    /// Bookkeeping for the removal of members.
     pub(crate) leavers: Leavers,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub(crate) memory_limit: u64,
-    /// How far the data may go beyond the limit of their [`Level`].
+    /// The number of bytes by which the data may exceed the limit in [`Level`].
     pub(crate) memory_reserve: u64,
-    /// The most old values that views of placed reads may keep.
+    /// The maximum bytes of old values that the keyspace views of pipelined reads may pin.
     pub(crate) views_bytes_max: u64,
-    /// Only with shards.
+    /// This replica's share of the node's memory. Only set in a sharded cluster.
     pub(crate) memory_share: Option<MemoryShare>,
     pub(crate) key_kinds: KeyKinds,
     pub(crate) disk_share: DiskShare,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,
-    /// The state.
+    /// The state machine.
     pub(crate) machine: Machine,
-    /// The work of this turn on machines that have been replaced since.
+    /// The work that this event loop iteration did on state machines that were replaced since.
     pub(crate) spent_before_swap: Spent,
     pub(crate) timestamp: TimestampClock,
-    /// A read waits for a timestamp of at least this; 0: none does.
+    /// The highest timestamp that a read needs to have committed, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
     pub(crate) availability: Availability,
     pub(crate) links: Links,
-    /// Sessions whose held commands may go on.
+    /// The sessions whose held commands may now start.
     pub(crate) released: Vec<Pipeline>,
     pub(crate) listeners: Rc<dyn Listeners>,
     pub(crate) jobs: Jobs,
@@ -106,14 +106,15 @@ pub struct Local {
     pub(crate) waker: Option<Waker>,
 }
 
-/// The state of removed members.
+/// Bookkeeping for the removal of members.
 #[derive(Debug, Default)]
 pub(crate) struct Leavers {
     /// Removed members may know of commits up to this index.
     pub(crate) others_know: Index,
-    /// True when a member may have restarted after a removal, and needs another confirming entry.
+    /// True if a removed member may have missed the entry that confirms its removal, for example
+    /// through a restart, so the leader must propose another such entry.
     pub(crate) asked_again: bool,
-    /// In a root: the members that no shard needs.
+    /// In the root group: the members that may be removed because no shard needs them.
     pub(crate) released: Vec<NodeId>,
 }
 
@@ -124,7 +125,7 @@ impl std::fmt::Debug for Local {
 }
 
 impl Local {
-    /// Its Raft group; `None` while the node waits to be added to a cluster.
+    /// The Raft instance, or `None` while the node waits to be added to a cluster.
     pub fn group(&self) -> Option<&Group> {
         self.group.as_ref()
     }
@@ -134,7 +135,7 @@ impl Local {
         self.machine.keyspace()
     }
 
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     pub fn applied(&self) -> Index {
         self.machine.applied()
     }
@@ -144,37 +145,37 @@ impl Local {
         self.machine.configuration()
     }
 
-    /// The random number of this start, which identifies the process in handshakes.
+    /// The random number, chosen at startup, that identifies this process in handshakes.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The smallest memory limit of all members.
+    /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub fn memory_limit(&self) -> u64 {
         self.memory_limit
     }
 
-    /// Why the node has stopped, when it has.
+    /// The reason why the node has stopped, or `None` while it runs.
     pub fn stopped(&self) -> Option<&str> {
         self.availability.stopped.as_deref()
     }
 
-    /// True when the node has stopped or is about to, so that clients should go to others.
+    /// True if the node has stopped or is about to, so clients should use other nodes.
     pub fn is_ending(&self) -> bool {
         self.availability.is_draining || self.stopped().is_some()
     }
 
-    /// What this node waits for, as long as it is in no cluster.
+    /// Describes what this node is waiting for until it joins a cluster.
     pub fn waits_for(&self) -> &str {
         &self.availability.waits_for
     }
 
-    /// True while the replica takes no commands from clients.
+    /// True while the replica rejects all client commands.
     pub fn is_closed_to_clients(&self) -> bool {
         self.availability.closed_to_clients.is_some()
     }
 
-    /// Why the replica takes no commands from clients.
+    /// The reason why the replica rejects all client commands, if it does.
     pub fn why_closed_to_clients(&self) -> Option<&str> {
         self.availability.closed_to_clients.as_deref()
     }
@@ -184,14 +185,14 @@ impl Local {
         self.availability.awaits_disks()
     }
 
-    /// True while another entry is wanted that confirms removals of members.
+    /// True if the leader must propose another empty entry to confirm the removal of members.
     pub fn wants_confirmation(&self) -> bool {
         self.leavers.asked_again
     }
 
-    /// False until this node has applied all that it had before its start, and all that was written
-    /// before it became a member. Until then, keys of any age may be missing. The learner of a
-    /// split has no state of its own before it has forked.
+    /// False until this node has applied all entries that were committed before its startup or
+    /// before it became a member. Until then, keys of any age may be missing. Also false for a
+    /// split learner that has not forked yet.
     pub fn has_state(&self) -> bool {
         let (applied, members) = (self.applied(), self.configuration());
         // The first entry is the empty state that a cluster begins with.
@@ -201,13 +202,13 @@ impl Local {
             && (members.is_voter(self.node) || members.learners.contains(&self.node))
     }
 
-    /// True while this is the learner of a split, and its state is still the parent's.
+    /// True while this replica is a split learner whose state still belongs to the parent shard.
     pub fn is_forking(&self) -> bool {
         self.forks_into.is_some()
     }
 
-    /// True if only one of this member and `node` is the learner of a split. Only entries and
-    /// snapshots pass between the two.
+    /// True if exactly one of this replica and `node` is a split learner. Two such members exchange
+    /// only the messages that replicate entries and snapshots.
     #[inline]
     pub fn is_across(&self, node: NodeId) -> bool {
         self.members().is_forking(node) != self.is_forking()
@@ -218,7 +219,8 @@ impl Local {
         self.links.is_up(node, LinkKind::Control)
     }
 
-    /// On a leader: all members get the entry at `index` and its commit without a heartbeat.
+    /// On the leader: sends all members the entry at `index` and its commit without waiting for the
+    /// next heartbeat.
     pub(crate) fn tell_commit_to_all(&mut self, index: Index) {
         if self.is_elected() {
             let forking = self.members().forking().map(|(node, _)| node);
@@ -228,7 +230,7 @@ impl Local {
         }
     }
 
-    /// The bytes that wait on the bulk link to `node`.
+    /// The number of bytes queued on the bulk link to `node`.
     pub fn queued_bytes(&self, node: NodeId) -> usize {
         self.links.queued_bytes(node)
     }
@@ -267,22 +269,22 @@ impl Local {
         self.members().get(self.leader()?).map(|member| member.client_addr.clone())
     }
 
-    /// This node's number; 0 while it is in no cluster.
+    /// This node's member ID, or 0 if the node has not joined a cluster.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The present and former members of the cluster.
+    /// The current and former members of the cluster.
     pub fn members(&self) -> &Members {
         self.machine.catalog().members()
     }
 
-    /// The clusters whose place this one has taken.
+    /// The old clusters that this cluster has replaced through a take-over.
     pub fn old_clusters(&self) -> &[OldCluster] {
         self.machine.catalog().taken_over().by(self.cluster)
     }
 
-    /// What operators call `node`. Before its first snapshot, a new member knows only numbers.
+    /// The display name of `node`. Before its first snapshot, a new member knows only member IDs.
     pub fn name_of(&self, node: NodeId) -> String {
         match self.members().get(node) {
             Some(row) if self.members().is_forking(node) => {
@@ -293,7 +295,7 @@ impl Local {
         }
     }
 
-    /// The cluster format in force.
+    /// The current cluster format.
     pub fn format(&self) -> u64 {
         self.machine.catalog().format()
     }
@@ -318,8 +320,8 @@ impl Local {
         self.env.clock.boottime()
     }
 
-    /// True when this node leads and has applied an entry of its own term: before that it knows
-    /// neither what is committed nor the highest timestamp.
+    /// True if this node is the leader and has applied an entry of its own term. Before that, it
+    /// knows neither the commit index nor the highest timestamp.
     pub fn is_leading(&self) -> bool {
         self.is_elected() && self.machine.applied_term() == self.term()
     }
@@ -329,7 +331,7 @@ impl Local {
         self.group.as_ref().and_then(Group::leader)
     }
 
-    /// The term.
+    /// The current Raft term, or 0 if the node has not joined a cluster.
     pub fn term(&self) -> Term {
         self.group.as_ref().map_or(Term(0), Group::term)
     }
@@ -339,7 +341,7 @@ impl Local {
         self.group.is_none() && self.availability.stopped.is_none()
     }
 
-    /// This node's limit for the data; with shards, that of its whole machine.
+    /// This node's limit on the data size, for all of its shards together.
     pub fn own_memory_limit(&self) -> u64 {
         self.keyspace().data_limit(self.machine_memory_bytes())
     }
@@ -349,13 +351,13 @@ impl Local {
         self.settings.max_memory_bytes
     }
 
-    /// The smallest limit of all machines. With shards, `memory_limit` is only a share of it.
+    /// The smallest memory limit of all nodes. With shards, `memory_limit` is only a share of it.
     pub fn smallest_memory_bytes(&self) -> u64 {
         self.memory_share.as_ref().map_or(self.memory_limit, |share| share.smallest_bytes)
     }
 
-    /// True if `node` is a member of a root, and a shard may still need its vote. Its process ends
-    /// when the root removes it, and a shard of two voters could then never go on.
+    /// True if `node` is a member of the root group and a shard may still need its vote. The node
+    /// exits when the root group removes it, which would stall a shard with two voters permanently.
     pub fn is_needed_by_shards(&self, node: NodeId) -> bool {
         self.layout().is_some()
             && !planted::is(Planted::RemovalIgnoresShards)
@@ -363,17 +365,17 @@ impl Local {
             && !self.leavers.released.contains(&node)
     }
 
-    /// What a root knows about its shards.
+    /// The shard layout, if this is the root group of a sharded cluster.
     pub fn layout(&self) -> Option<&Arc<Layout>> {
         self.machine.catalog().layout()
     }
 
-    /// The members, the format and the record of shards.
+    /// The group's replicated metadata: its members, cluster format and shard record.
     pub fn catalog(&self) -> &crate::catalog::Catalog {
         self.machine.catalog()
     }
 
-    /// How long the log's writes take.
+    /// The current latency of log writes.
     pub fn log_delay(&self) -> Duration {
         self.log.borrow().delay()
     }
@@ -391,7 +393,8 @@ impl Local {
         Error::NotApplied { reason: reason.into(), hint: self.leader_addr() }
     }
 
-    /// Sends a frame of ours; false when the link is down, or is not for such frames.
+    /// Sends a frame for this group. Returns false if the link is down, or if the frame may not
+    /// pass between a split learner and a member of the parent shard.
     pub fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
         let is_of_catching_up = || {
             matches!(
@@ -402,15 +405,15 @@ impl Local {
         (!self.is_across(to) || is_of_catching_up()) && self.links.send_frame(to, link, frame)
     }
 
-    /// Frees a large value on a lane.
+    /// Frees a large value on a worker thread.
     pub fn free(&self, garbage: Box<dyn Send>) {
         self.lanes.free(garbage);
     }
 }
 
-/// Methods for the parts of the replica, not for the node.
+/// Methods for the replica's components, not for the node.
 impl Local {
-    /// Wakes the node's loop for another turn.
+    /// Wakes the node's event loop for another iteration.
     pub(crate) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -436,9 +439,9 @@ impl Local {
         }
     }
 
-    /// How long a command that may have taken effect waits. While this node is connected to a
-    /// leader, a slow disk or a backlog only delays the command. A leader without a majority steps
-    /// down, so the short timeout then applies again.
+    /// The timeout of a command that may have taken effect. It is long while this node is connected
+    /// to a leader, because a slow disk or a backlog only delays the command. A leader without a
+    /// majority steps down, so the short timeout then applies again.
     pub(crate) fn long_patience(&self) -> Duration {
         let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
         if self.availability.unserved_ticks < ticks {
@@ -463,7 +466,7 @@ impl Local {
         !self.is_empty() && !self.lacks_space() && self.is_connected_to_leader()
     }
 
-    /// Answers `waiter`, and remembers its session when held commands can go on.
+    /// Completes the command of `waiter`, and queues its session if held commands may now start.
     pub(crate) fn answer(&mut self, waiter: Waiter, answer: quorate_api::Answer) {
         let index = self.machine.applied().0;
         self.released.extend(waiter.answer(answer, index));
@@ -475,7 +478,7 @@ impl Local {
         }
     }
 
-    /// The leader's time, by which reads decide about expiry.
+    /// The time at which reads evaluate expiry: the leader's clock, or the last applied timestamp.
     pub(crate) fn now_ms(&mut self) -> u64 {
         let applied_ms = self.machine.keyspace().timestamp_ms();
         if self.is_leading() {
@@ -502,7 +505,7 @@ impl Local {
         }
     }
 
-    /// Does `job` on a reader's lane.
+    /// Runs `job` on one of the reader threads.
     pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> Job + Send + 'static) {
         self.jobs.run(self.lanes.reader(), job);
     }
@@ -528,7 +531,7 @@ impl Local {
         self.leader().filter(|leader| *leader != self.node)
     }
 
-    /// The present members besides this node.
+    /// The current members other than this node.
     pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> {
         self.members().iter().map(|(node, _)| node).filter(|node| *node != self.node)
     }
@@ -540,15 +543,15 @@ impl Local {
         keyspace.spare_bytes(limit.saturating_sub(share.others_memory())).max(reserve(limit))
     }
 
-    /// Asks for another entry that confirms removals.
+    /// Schedules another entry that confirms the removal of members, if any member has left.
     pub(crate) fn dispel_doubts(&mut self) {
         self.leavers.asked_again |= self.members().has_leavers();
     }
 }
 
-/// The limits of memory.
+/// Memory limits.
 impl Local {
-    /// Takes the smallest memory limit of all members.
+    /// Recomputes this replica's limits from the smallest memory limit of all members.
     pub(crate) fn take_smallest_limit(&mut self, smallest_bytes: u64) {
         let views_bytes = (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
         self.views_bytes_max = self.settings.share.of_u64(views_bytes);
@@ -561,8 +564,8 @@ impl Local {
         }
     }
 
-    /// With shards: tells the other members of the process what this one holds, and takes the
-    /// limit that they leave it.
+    /// With shards: publishes this replica's memory use to the node's other replicas, and
+    /// recomputes its limit from their memory use.
     #[inline]
     pub(crate) fn tell_neighbours(&mut self) {
         if self.memory_share.is_some() {
@@ -582,7 +585,7 @@ impl Local {
         share.tell(data, keyspace.engine().stats().memory_bytes);
         let (evicts, whole) = (policy.evicts(), reserve(share.smallest_bytes));
         self.memory_limit = share.take_limit(evicts, is_leading);
-        // One shard may have most data, and then its snapshot holds most of the evicted values.
+        // One shard may have most of the data, and its snapshot then pins most evicted values.
         let part = self.settings.share.of_u64(whole).max(self.memory_limit / RESERVE_SHARE);
         self.memory_reserve = if evicts { part } else { whole };
         if evicts {
@@ -590,17 +593,18 @@ impl Local {
         }
     }
 
-    /// The other members of its process, if it has shards.
+    /// The counters that all replicas on this node share, in a sharded cluster.
     pub fn neighbours(&self) -> Option<&Neighbours> {
         self.memory_share.as_ref().map(|share| &share.neighbours)
     }
 
-    /// True until it has received its first state.
+    /// True until this replica has applied anything beyond the cluster's empty initial state.
     fn is_empty(&self) -> bool {
         self.applied() <= Index(1)
     }
 
-    /// A first snapshot will take at least its own size of memory. A later one replaces a state.
+    /// Counts the received `bytes` of a replica's first snapshot as used memory. Later snapshots
+    /// are not counted, because they replace an existing state.
     pub(crate) fn count_arriving(&mut self, bytes: u64) {
         let counts = self.is_empty() && !self.keyspace().may_be_cold();
         self.memory_share
@@ -608,13 +612,14 @@ impl Local {
             .for_each(|it| it.arriving_bytes = if counts { bytes } else { 0 });
     }
 
-    /// With shards: what the leader must know of this machine. A member that is still being fetched
-    /// tells nothing, because a shard must not refuse writes for a machine that it may never fit.
+    /// With shards: this node's memory pressure, for the leader. A replica without a state reports
+    /// none, because a shard must not reject writes for a node on which it may never fit.
     pub fn machine_load(&self) -> Option<MemoryPressure> {
         self.memory_share.as_ref().filter(|_| !self.is_empty()).map(MemoryShare::load)
     }
 
-    /// True if a leader that knows `told` would judge writes wrongly.
+    /// True if the memory pressure differs enough from the last report, `told`, that the leader
+    /// would admit or reject the wrong writes.
     pub fn has_load_changed(&self, told: Option<MemoryPressure>) -> bool {
         let (keyspace, load) = (self.keyspace(), self.machine_load());
         let (told, evicts) = (
@@ -624,8 +629,8 @@ impl Local {
         load.is_some_and(|load| load.differs(told, keyspace.used_bytes(), evicts))
     }
 
-    /// The data and their limit. With shards these are those of the fullest machine, unless each
-    /// shard evicts alone.
+    /// The data size and its limit. With shards, both refer to the fullest node, unless an eviction
+    /// policy makes each shard evict within its own share.
     #[inline]
     pub(crate) fn level(&self) -> Level {
         let keyspace = self.keyspace();
@@ -644,8 +649,8 @@ impl Local {
         used > limit
     }
 
-    /// True if this replica or its neighbours can evict keys, or if the elements of evicted keys
-    /// are still being freed.
+    /// True if this replica or another replica on this node can evict keys, or if the elements of
+    /// evicted keys are still being freed.
     pub fn can_free_memory(&self) -> bool {
         let keyspace = self.keyspace();
         keyspace.eviction_policy().evicts()
@@ -654,7 +659,8 @@ impl Local {
                 || self.memory_share.as_ref().is_some_and(|share| share.relies_on_neighbours))
     }
 
-    /// True when views keep so many old values that this node is beyond its reserve.
+    /// True if keyspace views pin so many old values that this node has exceeded its memory
+    /// reserve.
     pub fn holds_too_much(&self) -> bool {
         let (keyspace, own) = (self.keyspace(), self.settings.max_memory_bytes);
         let (Level { used, limit, .. }, beyond) = match self.memory_share {
@@ -666,7 +672,7 @@ impl Local {
     }
 }
 
-/// How far the data may go beyond `limit`.
+/// The number of bytes by which the data may exceed `limit`.
 pub(crate) fn reserve(limit: u64) -> u64 {
     (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN)
 }

@@ -21,73 +21,73 @@ use crate::presentation::Presentation;
 use crate::shards::Layout;
 use crate::split::{self, Step};
 
-/// The record's name in the system space.
+/// The key of the system record that stores the member table.
 pub(crate) const RECORD: &[u8] = b"members";
-/// Where the group's configuration is in the system space.
+/// The key of the system record that stores the group's Raft configuration.
 pub(crate) const CONFIGURATION: &[u8] = b"configuration";
 /// The origin of a recovered cluster: `1 | old id | last index | last term | new id`.
 pub(crate) const RECOVERED: &[u8] = b"recovered";
 
 const FORMAT: u8 = 2;
-/// Written only while there is a zone or a policy, so that members of earlier releases come to the
-/// same bytes.
+/// The table encoding with zones and a policy. It is used only while either exists, so that members
+/// that run earlier releases produce the same bytes.
 const FORMAT_WITH_POLICY: u8 = 3;
-/// Written once the group has had a part in a split.
+/// The table encoding that is used once the group has taken part in a split.
 const FORMAT_WITH_SPLIT: u8 = 4;
-/// Rows without a desired role, as they were written first.
+/// The oldest table encoding, whose rows have no desired role.
 const FORMAT_WITHOUT_DESIRED_ROLE: u8 = 1;
 
 /// The intended role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DesiredRole {
-    /// It is a voter, or becomes one when it has caught up.
+    /// The member is a voter, or is promoted when it has caught up.
     #[default]
     Vote,
-    /// It stays a learner: a replica for reads.
+    /// The member remains a learner, and serves as a read replica.
     StaysLearner,
-    /// It takes that member's place when it has caught up.
+    /// The member replaces the given member when it has caught up.
     Replaces(NodeId),
 }
 
-/// One member.
+/// One row of the member table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its name, which it keeps for life.
+    /// The member's name, which never changes.
     pub name: String,
-    /// A random number, chosen when its data directory was made.
+    /// A random number, chosen when the member's data directory was created.
     pub instance: u64,
-    /// Where peers reach it.
+    /// The address to which other members connect.
     pub peer_addr: String,
-    /// Where clients reach it.
+    /// The address to which clients connect.
     pub client_addr: String,
-    /// Its intended role.
+    /// The member's intended role.
     pub desired_role: DesiredRole,
 }
 
-/// The change that a configuration entry makes to the table, besides the change of voters.
+/// The metadata change that a configuration entry carries in addition to its change of voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// A node has come in, or has new addresses.
+    /// A node has joined, or has new addresses.
     Put(NodeId, Member),
-    /// A node has left for good.
+    /// A node has left permanently.
     Gone(NodeId),
-    /// A node has lost its log, or a part of it, and comes back under a new number.
+    /// The first node has lost all or part of its log, and rejoins under the second ID.
     Replace(NodeId, NodeId, Member),
-    /// The second node has taken the first one's place.
+    /// The second node has replaced the first node.
     Succeed(NodeId, NodeId),
-    /// From here on the cluster writes this format.
+    /// The cluster uses this format from this entry on.
     Format(u64),
     /// Stores the presentation unless the cluster has one, and raises the format to at least 6.
     Presentation(Presentation),
-    /// A member is in this zone; empty: in none.
+    /// Sets a member's zone. An empty string clears the zone.
     Zone(NodeId, String),
-    /// The policy from here on. The listed members become learners that want no vote.
+    /// Sets or clears the member policy. The listed members become permanent learners.
     Policy(Option<MemberPolicy>, Vec<NodeId>),
-    /// The policy has given a member its vote, for this reason.
+    /// The member policy has promoted a member to voter, for this reason.
     Reason(NodeId, String),
     /// The policy has removed a member, for this reason. Its name may be used again.
     Forgotten(NodeId, String),
-    /// What the root knows about its shards from here on, if this is the next version.
+    /// Replaces the root group's shard layout, if the new layout has the next version.
     Layout(Arc<Layout>),
     /// A step of a split.
     OfSplit(Step),
@@ -95,19 +95,20 @@ pub enum Note {
     None,
 }
 
-/// The table.
+/// The member table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     present: BTreeMap<NodeId, Member>,
-    /// Numbers and names of those who left.
+    /// The IDs and names of former members.
     gone: BTreeMap<NodeId, String>,
-    /// Of the present members that have one.
+    /// The zone of each current member that has a zone.
     zones: BTreeMap<NodeId, String>,
     policy: Option<MemberPolicy>,
-    /// The learners of a split. They are no machines, so only links and Raft know them.
+    /// The learners that will form the new shard of a split. They run on the nodes of existing
+    /// members, so only the links and Raft treat them as members.
     forking: BTreeMap<NodeId, Member>,
-    /// No new member gets a number up to this one. Those who leave in a split don't count as gone,
-    /// or they would be told to stop.
+    /// The highest ID used in a split. New members get higher IDs. Learners that leave in a split
+    /// are not listed in `gone`, because they would then be told to stop.
     highest_in_split: NodeId,
 }
 
@@ -168,7 +169,7 @@ fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, Decod
 }
 
 impl Note {
-    /// The context of a configuration entry.
+    /// Encodes this change as the context field of a Raft configuration entry.
     pub fn encode(&self) -> Bytes {
         let (tag, numbers, member): (u8, &[u64], _) = match self {
             Self::None => (0, &[], None),
@@ -240,22 +241,22 @@ impl Note {
 }
 
 impl Members {
-    /// The present members, by number.
+    /// The current members, ordered by ID.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.present.iter().map(|(node, member)| (*node, member))
     }
 
-    /// A present member, or the learner of a split.
+    /// Looks up a current member or a split learner.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.present.get(&node).or_else(|| self.forking.get(&node))
     }
 
-    /// The learners of a split, by number.
+    /// The split learners, ordered by ID.
     pub fn forking(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.forking.iter().map(|(node, member)| (*node, member))
     }
 
-    /// True when `node` is one of them.
+    /// True if `node` is a split learner.
     #[inline]
     pub fn is_forking(&self, node: NodeId) -> bool {
         !self.forking.is_empty() && self.forking.contains_key(&node)
@@ -266,7 +267,7 @@ impl Members {
         self.forking.insert(node, member);
     }
 
-    /// Becomes the table of the child: the learners of the split are its voters.
+    /// Converts this table into the new shard's table, in which the split learners are the voters.
     pub(crate) fn fork(&mut self) {
         let vote = |row: &Member| Member { desired_role: DesiredRole::Vote, ..row.clone() };
         let present = self.forking().map(|(node, row)| (node, vote(row))).collect();
@@ -283,33 +284,33 @@ impl Members {
         self.policy.as_ref()
     }
 
-    /// True when nobody is in the cluster.
+    /// True if the cluster has no members.
     pub fn is_empty(&self) -> bool {
         self.present.is_empty()
     }
 
-    /// How many are in the cluster.
+    /// The number of current members.
     pub fn len(&self) -> usize {
         self.present.len()
     }
 
     /// True when `node` was in the cluster and has left.
     pub fn has_left(&self, node: NodeId) -> bool {
-        // Numbers are given in order, so those below one that has left need not be listed. That
-        // includes former learners of a split, which do not listen to it.
+        // IDs are assigned in order, so unused IDs below the last removed ID need not be listed.
+        // This also matches former split learners, which ignore a removal notice.
         let last = self.gone.last_key_value().map_or(0, |(node, _)| node.0);
         self.gone.contains_key(&node) || ((1..last).contains(&node.0) && self.get(node).is_none())
     }
 
-    /// Lists only the highest number that has left. Members of a shard come and go without end, and
-    /// their names are the root's to give.
+    /// Forgets all former members except the one with the highest ID. A shard's members change
+    /// indefinitely, and only the root group needs to track used names.
     pub(crate) fn forget_leavers(&mut self) {
         while self.gone.len() > 1 {
             self.gone.pop_first();
         }
     }
 
-    /// True when anybody has left.
+    /// True if any member has left.
     pub fn has_leavers(&self) -> bool {
         !self.gone.is_empty()
     }
@@ -332,7 +333,7 @@ impl Members {
         self.gone.values().any(|gone| gone == name)
     }
 
-    /// A number that was never given.
+    /// The next member ID, which has never been used.
     pub fn next_node(&self) -> NodeId {
         NodeId(self.highest().0 + 1)
     }
@@ -341,7 +342,7 @@ impl Members {
         self.present.keys().chain(self.gone.keys()).copied().fold(self.highest_in_split, Ord::max)
     }
 
-    /// Does what a configuration entry says.
+    /// Applies the change from a configuration entry to the table.
     pub fn apply(&mut self, note: &Note) {
         match note {
             Note::Put(node, member) => {
@@ -358,7 +359,7 @@ impl Members {
             }
             Note::Replace(old, new, member) => {
                 self.present.remove(old);
-                // The name lives on with the new number.
+                // The name passes to the new ID.
                 self.gone.insert(*old, String::new());
                 self.present.insert(*new, member.clone());
                 if let Some(zone) = self.zones.remove(old) {
@@ -395,24 +396,24 @@ impl Members {
         }
     }
 
-    /// Where machines are replaced without an operator, their host names come back. A new machine
-    /// with such a name could never join.
+    /// Lets a former member's name be reused if there is a member policy. Automatically replaced
+    /// nodes often reuse host names, and a new node with a used name could never join.
     fn free_name(&mut self, node: NodeId) {
         if let Some(name) = self.gone.get_mut(&node).filter(|_| self.policy.is_some()) {
             name.clear();
         }
     }
 
-    /// An empty table for a new cluster that has this one's data. It keeps the policy, but not its
-    /// zones: if those are lost, no new member would ever get a vote.
+    /// Returns an empty table for a new cluster with this cluster's data. It keeps the policy
+    /// without the zone restrictions: if those zones are lost, no new member could become a voter.
     #[must_use]
     pub fn of_new_cluster(&self) -> Self {
         let anywhere = |policy| MemberPolicy { lead_in: None, vote_in: Vec::new(), ..policy };
         Self { policy: self.policy.clone().map(anywhere), ..Self::default() }
     }
 
-    /// Keeps only `node`, under a new number, for a cluster that is recovered from this one. The
-    /// names of the others may be used again. If `node` has left, it gets the `row`.
+    /// Keeps only `node` for a recovered cluster, and returns its new ID. The other members' names
+    /// may be reused. If `node` has already left, `row` is used as its entry.
     pub fn recover(&mut self, (node, row): (NodeId, &Member)) -> Option<NodeId> {
         let member = self.present.get(&node).or(self.has_left(node).then_some(row))?.clone();
         let successor = self.next_node();
@@ -423,7 +424,7 @@ impl Members {
         Some(successor)
     }
 
-    /// The record in the system space.
+    /// Encodes the table as a system record.
     pub fn encode(&self) -> Bytes {
         let format = match self.policy.is_some() || !self.zones.is_empty() {
             _ if self.highest_in_split.0 != 0 => FORMAT_WITH_SPLIT,

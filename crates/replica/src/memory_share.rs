@@ -31,82 +31,83 @@ use crate::local::reserve;
 use crate::scale::{SharedLoad, SharedScale};
 use crate::snapshots::disk_share::Measured;
 
-/// Two snapshots and the smallest log take twice the data, and this fraction of them on top.
+/// Two snapshots and a minimal log need twice the data size, plus the data size divided by this.
 const LOG_PART: u64 = 4;
-/// This fraction of the volume is divided equally in any case, so that a member with
-/// little data still has a log.
+/// The volume size divided by this is always split equally among the replicas, so that a replica
+/// with little data still has space for its log.
 const EQUAL_PART: u64 = 4;
-/// The leader hears at once when the other members' data have changed by the free memory divided
-/// by this, unless that is only a few bytes. So reports get more frequent as a machine fills.
+/// A replica reports to its leader immediately when the other replicas' data size has changed by
+/// the free memory divided by this (and by `TOLD_BYTES_MIN`), so a fuller node reports more often.
 const TOLD_PART: u64 = 16;
 const TOLD_BYTES_MIN: u64 = 16 * 1024;
-/// What a member can't evict is known only while it has no key to evict. That counts for so long
-/// afterwards: the data may shrink or get a TTL, and a member that keeps them would never find out.
+/// How long a replica's unevictable size stays valid. It is measurable only while no key is
+/// evictable, and must expire because the data may shrink or get a TTL without the replica
+/// noticing.
 const KEPT_LIFETIME: Duration = Duration::from_secs(10);
-/// The members of a machine that starts or comes back find their leaders one by one. For so long,
-/// the first ones make no room for the old data of the others.
+/// After a node starts or reconnects, its replicas find their leaders one by one. For this long,
+/// the first replicas do not evict keys for the outdated data of replicas that have no leader.
 const RETURN_TIME: Duration = Duration::from_secs(30);
 
-/// How far a member's data are those of its shard.
+/// How current a replica's copy of its shard is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It is up to date.
+    /// The replica is up to date.
     Recent,
-    /// It replays or catches up. Its data may be long gone, so no key is evicted for them.
+    /// The replica is catching up. Its data may be deleted already, so no key is evicted for it.
     Behind,
-    /// It has had no leader for a while, and so can't evict.
+    /// The replica has had no leader for a while, and so can't evict.
     CutOff,
 }
 
-/// What the members of a process count together. Each gets a clone.
+/// The counters that all replicas on a node share. Each replica has a clone.
 #[derive(Clone, Debug, Default)]
 pub struct Neighbours {
-    /// The members of shards, from before they open their directories until they are dropped.
+    /// The number of shard replicas, counted from before they open their directories until dropped.
     shards: SharedScale,
-    /// What counts against the memory limit.
+    /// The total data size, which counts against the memory limit.
     data: SharedScale,
-    /// With eviction: what each member asks of that limit.
+    /// With eviction: the share of the memory limit that each replica claims.
     claims: Claims,
     /// The memory of the engines.
     memory: SharedScale,
-    /// Logs, snapshots and the files of the engines.
+    /// The total size of the logs, snapshots and engine files.
     files: SharedScale,
-    /// The commands that are to be staged.
+    /// The queue of commands that wait to be staged, because a node stages one at a time.
     pub(crate) staged: Line,
 }
 
 impl Neighbours {
-    /// Counts the member of a shard until the result is dropped.
+    /// Counts one shard replica until the returned value is dropped.
     pub fn count_member(&self) -> SharedLoad {
         self.shards.put(1)
     }
 
-    /// Each member's part of the limits that are divided.
+    /// Each replica's share of the limits that are divided equally.
     pub fn share(&self) -> Share {
         Share::with_shards(u16::try_from(self.shards.bytes()).unwrap_or(u16::MAX))
     }
 }
 
-/// A machine, as one of its members sees it.
+/// The memory use of a node, as seen by one of its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPressure {
-    /// Its limit for the data.
+    /// The node's limit on the data size.
     pub limit_bytes: u64,
-    /// What the data of its other members take.
+    /// The data size of the node's other replicas.
     pub others_bytes: u64,
-    /// With eviction: the most that this member's data may take.
+    /// With eviction: the maximum data size of this replica.
     pub part_bytes: u64,
-    /// How many shards it has.
+    /// The number of shards on the node.
     pub shards: u64,
 }
 
 impl MemoryPressure {
-    /// That of a machine of which only the limit is known.
+    /// The pressure of a node of which only the limit is known.
     pub fn unknown(limit_bytes: u64) -> Self {
         Self { limit_bytes, others_bytes: 0, part_bytes: limit_bytes, shards: 0 }
     }
 
-    /// The most that the member's data may take. It is negative if the others exceed the limit.
+    /// The maximum data size of this replica. Negative if the other replicas exceed the limit.
     pub fn room(self, evicts: bool) -> i128 {
         if evicts || self.limit_bytes == u64::MAX {
             return self.part_bytes.into();
@@ -114,14 +115,14 @@ impl MemoryPressure {
         i128::from(self.limit_bytes) - i128::from(self.others_bytes)
     }
 
-    /// Returns the pressure after the other members have evicted enough for this member's part.
+    /// Returns the pressure after the other replicas have evicted enough for this replica's share.
     #[must_use]
     pub fn after_eviction(self) -> Self {
         let left_bytes = self.limit_bytes.saturating_sub(self.part_bytes);
         Self { others_bytes: self.others_bytes.min(left_bytes), ..self }
     }
 
-    /// True if it is far from `told`, for a member that holds `own_bytes`.
+    /// True if a replica with `own_bytes` of data must replace its last report, `told`.
     pub(crate) fn differs(self, told: Self, own_bytes: u64, evicts: bool) -> bool {
         let free = self.limit_bytes.saturating_sub(self.others_bytes + own_bytes);
         let tolerated = (free / TOLD_PART).max(TOLD_BYTES_MIN);
@@ -134,10 +135,10 @@ impl MemoryPressure {
     }
 }
 
-/// What a member's keyspace has.
+/// The size and eviction state of a replica's keyspace.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Data {
-    /// With foreign keys, and without them.
+    /// The data size including keys that now belong to another shard. `own_bytes` excludes them.
     pub(crate) used_bytes: u64,
     pub(crate) own_bytes: u64,
     pub(crate) can_evict: bool,
@@ -145,65 +146,65 @@ pub(crate) struct Data {
     pub(crate) spares_keys: bool,
 }
 
-/// The data that a limit applies to.
+/// A data size and the limit that applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Level {
     pub(crate) used: u64,
     pub(crate) limit: u64,
-    /// What this member's entries may add before it looks again.
+    /// The bytes that this replica's entries may add before it checks the limit again.
     pub(crate) free: u64,
 }
 
 impl Level {
-    /// That of a member which has `limit` for itself.
+    /// The level of a replica that does not share `limit` with other replicas.
     #[inline]
     pub(crate) fn own(used: u64, limit: u64) -> Self {
         Self { used, limit, free: limit.saturating_sub(used) }
     }
 }
 
-/// One member's place among its neighbours.
+/// One replica's share of its node's memory and disk space.
 #[derive(Debug)]
 pub(crate) struct MemoryShare {
     pub(crate) neighbours: Neighbours,
     data: SharedLoad,
     part: Part,
     sampling: Sampling,
-    /// The size above which this member evicts. Its limit is lower until the others have made room.
+    /// The size above which this replica evicts. Its write limit is lower until the others evict.
     pub(crate) eviction_bytes: u64,
     /// True for a shard that has no key to evict, while other shards can evict keys for it.
     pub(crate) relies_on_neighbours: bool,
     /// This shard's part of the quota of its namespace.
     quota_bytes: Option<u64>,
-    /// Its last limit, while it leads and evicts.
+    /// The most recent write limit, while this replica is the leader and eviction is enabled.
     granted_bytes: Option<u64>,
-    /// With the disk engine and eviction: what the data take on the members that have them in
-    /// memory. Parts are in that measure, and the size of files can be far above or below it.
+    /// With the disk engine and eviction: the data size that a member with the memory engine has
+    /// reported. Shares are measured in memory bytes, from which the file size can differ widely.
     pub(crate) told_bytes: Option<u64>,
     is_root: bool,
     memory: SharedLoad,
     files: SharedLoad,
-    /// The files of all members and the free space, at the last measurement.
+    /// The size of all replicas' files plus the free disk space, at the last measurement.
     volume_bytes: Option<u64>,
-    /// What has come of its first snapshot.
+    /// The bytes of this replica's first snapshot that have arrived.
     pub(crate) arriving_bytes: u64,
-    /// The most that has come of one, until the member has caught up. A snapshot that had no room
-    /// is sent again, and the others must go on evicting meanwhile.
+    /// The peak of `arriving_bytes`, kept until the replica has caught up. A snapshot that did not
+    /// fit is sent again, and the other replicas must continue to evict meanwhile.
     fetched_bytes: u64,
     standing: Standing,
-    /// When it first was up to date, after its start or after it was cut off.
+    /// When the replica first became up to date after startup, or after a period without a leader.
     returned_at: Option<Mono>,
-    /// False if it has no key to evict.
+    /// False if the replica has no evictable key.
     can_evict: bool,
-    /// What its data took when it last had none, and when that is forgotten.
+    /// The data size when the replica last had no evictable key. It expires at `kept_until`.
     kept_bytes: u64,
     kept_until: Option<Mono>,
-    /// The limit of its machine, and the smallest one of all machines of its group.
+    /// This node's limit. `smallest_bytes` is the lowest limit of all nodes in the group.
     pub(crate) machine_bytes: u64,
     pub(crate) smallest_bytes: u64,
-    /// The fullest of the other machines, with the smallest `part_bytes` of all of them.
+    /// The pressure of the fullest other node, with the smallest `part_bytes` of all other nodes.
     fullest: MemoryPressure,
-    /// Their smallest limit for each shard.
+    /// The smallest per-shard limit of the other nodes, if each divides its memory equally.
     equal_part_bytes: u64,
 }
 
@@ -237,7 +238,7 @@ impl MemoryShare {
         }
     }
 
-    /// On each tick, before [`MemoryShare::tell`].
+    /// Updates the replica's standing and timers. Call on each tick, before [`MemoryShare::tell`].
     pub(crate) fn on_tick(&mut self, now: Mono, standing: Standing) {
         self.standing = standing;
         self.returned_at = match standing {
@@ -251,9 +252,9 @@ impl MemoryShare {
         }
     }
 
-    /// Tells the neighbours what this member's data take, and what its engine takes.
+    /// Publishes this replica's data size and engine memory to the node's other replicas.
     pub(crate) fn tell(&mut self, data: Data, memory_bytes: u64) {
-        // The snapshot becomes the state before the next tick says that it has arrived.
+        // The snapshot is installed before the next tick resets `arriving_bytes`, so do not add.
         let used_bytes = data.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
@@ -261,7 +262,7 @@ impl MemoryShare {
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
         self.can_evict = data.can_evict;
-        // All members of a shard see this at the same entry, and so forget it together.
+        // All replicas of a shard restart this timer at the same entry, so it expires together.
         self.kept_until = self.kept_until.filter(|_| data.can_evict);
         self.kept_bytes = match data {
             Data { spares_keys: false, .. } => 0,
@@ -281,7 +282,7 @@ impl MemoryShare {
         self.standing == Standing::Recent || self.fetched_bytes > 0
     }
 
-    /// Takes the loads of the other machines of its group.
+    /// Records the memory pressure that the group's other nodes have reported.
     pub(crate) fn hear(&mut self, loads: impl Iterator<Item = MemoryPressure>) {
         let mut fullest = MemoryPressure::unknown(u64::MAX);
         let [mut part_bytes, mut equal_part_bytes] = [u64::MAX; 2];
@@ -294,24 +295,24 @@ impl MemoryShare {
             (MemoryPressure { part_bytes, ..fullest }, equal_part_bytes);
     }
 
-    /// Tells them what its files take, while the volume has `free_bytes`.
+    /// Publishes the size of this replica's files, and records the volume's `free_bytes`.
     pub(crate) fn tell_files(&mut self, bytes: u64, free_bytes: u64) {
         self.files.set(bytes);
         self.volume_bytes = Some(free_bytes.saturating_add(self.neighbours.files.bytes()));
     }
 
-    /// What the data of the other members take.
+    /// The data size of the node's other replicas.
     pub(crate) fn others_data(&self) -> u64 {
         self.data.others()
     }
 
-    /// What their engines take.
+    /// The engine memory of the node's other replicas.
     pub(crate) fn others_memory(&self) -> u64 {
         self.memory.others()
     }
 
-    /// That of its own machine. A member that is behind tells no part, because a neighbour may
-    /// still claim old data.
+    /// This node's memory pressure. A lagging replica reports the whole limit as its share, because
+    /// another replica may still claim memory for outdated data.
     pub(crate) fn load(&self) -> MemoryPressure {
         let part_bytes = if self.is_recent() { self.part() } else { self.machine_bytes };
         MemoryPressure { part_bytes, ..self.load_without_eviction() }
@@ -322,12 +323,12 @@ impl MemoryShare {
         MemoryPressure { others_bytes, shards, ..MemoryPressure::unknown(self.machine_bytes) }
     }
 
-    /// The machine that leaves this member the least room.
+    /// The pressure of the node that leaves this replica the least memory.
     fn fullest(&self) -> MemoryPressure {
         std::cmp::min_by_key(self.load_without_eviction(), self.fullest, |it| it.room(false))
     }
 
-    /// A shard's part of the limits, whatever the data are.
+    /// A shard's equal share of the tightest node's limit, regardless of the data sizes.
     pub(crate) fn steady_part(&self) -> u64 {
         self.load_without_eviction().equal_part().min(self.equal_part_bytes)
     }
@@ -336,25 +337,25 @@ impl MemoryShare {
         self.neighbours.share().members().into()
     }
 
-    /// The most that this member's data may take now.
+    /// The current maximum data size of this replica.
     pub(crate) fn limit(&self, evicts: bool) -> u64 {
         let room = |load: MemoryPressure| u64::try_from(load.room(false)).unwrap_or(0);
         if !evicts {
             return room(self.fullest()).max(1);
         }
-        // The other machines learn a tick later that a shard has no key left to evict. Meanwhile
-        // their parts alone would refuse its writes.
+        // The other nodes learn one tick late that a shard has no evictable key. Until then, the
+        // shares that they report would reject the shard's writes, so use their free memory too.
         let free = if self.can_evict || self.is_root { 0 } else { room(self.fullest) };
         self.part().min(self.fullest.part_bytes.max(free))
     }
 
-    /// With eviction: the most that this member's data may take on its machine.
+    /// With eviction: the maximum data size of this replica on this node.
     fn part(&self) -> u64 {
         self.part.bytes(self.machine_bytes, self.members())
     }
 
-    /// The limit from now on. With eviction, that of a leader may be below its part. The others go
-    /// beyond their parts while they evict, so half of the reserve counts as free for it.
+    /// Recomputes the write limit. With eviction, a leader's limit may be below its share. The
+    /// other replicas exceed their shares while they evict, so half of the reserve counts as free.
     pub(crate) fn take_limit(&mut self, evicts: bool, is_leading: bool) -> u64 {
         let (limit, before) = (self.limit(evicts), self.granted_bytes.take().unwrap_or(u64::MAX));
         let fullest @ MemoryPressure { limit_bytes, shards, .. } = self.fullest();
@@ -371,27 +372,28 @@ impl MemoryShare {
         *self.granted_bytes.insert(limit.min(granted))
     }
 
-    /// Another node reports a part beyond its free memory only if its shards can evict keys.
+    /// True if other shards can evict: another node reports a share above its free memory only
+    /// then.
     fn can_neighbours_evict(&self) -> bool {
         self.part.can_others_evict() || self.fullest.room(true) > self.fullest.room(false).max(1)
     }
 
-    /// With eviction: the level of a member that holds `own_bytes`, and may hold `limit`.
+    /// With eviction: the level of a replica that has `own_bytes` of data and may have `limit`.
     pub(crate) fn level_of_part(&self, own_bytes: u64, limit: u64) -> Level {
         let whole = Level::own(self.told_bytes.unwrap_or(own_bytes), limit);
         Level { free: whole.free.div_ceil(self.members()), ..whole }
     }
 
-    /// The level of the fullest machine, for a member that holds `own_bytes`. All leaders may fill
-    /// its free memory at the same time, so each takes only its part of that at once.
+    /// The level of the fullest node, for a replica with `own_bytes` of data. All leaders may fill
+    /// that node's free memory concurrently, so each uses only an equal share of it at a time.
     pub(crate) fn level(&self, own_bytes: u64) -> Level {
         let MemoryPressure { limit_bytes, others_bytes, shards, .. } = self.fullest();
         let whole = Level::own(own_bytes.saturating_add(others_bytes), limit_bytes);
         Level { free: whole.free.div_ceil(shards.saturating_add(1)), ..whole }
     }
 
-    /// This member's part of the volume: what its data need there, and an equal part of the rest.
-    /// `None` until the volume is measured.
+    /// This replica's share of the volume: the space that its data needs, plus an equal share of
+    /// the rest. `None` until the volume is measured.
     pub(crate) fn volume(&self) -> Option<Measured> {
         let (whole, own) = (self.volume_bytes?, self.data.bytes());
         let all = own + self.others_data();

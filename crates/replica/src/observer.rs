@@ -9,31 +9,31 @@ use quorate_keyspace::{Keyspace, Spent};
 pub use crate::catalog::Catalog;
 pub use crate::turn::TURN_MAX;
 
-/// An entry that is applied.
+/// Identifies an applied log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Its place.
+    /// The entry's index.
     pub index: Index,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// The term in which this member knew it to be committed. It was committed then, or before.
+    /// The term in which this member learned of the commit, which happened in that term or earlier.
     pub known_in: Term,
 }
 
-/// Listens to the nodes of a run.
+/// Receives events from the nodes of a simulation or demo.
 ///
-/// Must: change nothing, because it is called in the middle of a turn.
+/// Must not change a node's state, because it is called in the middle of an event loop iteration.
 pub trait Observer: GroupObserver {
-    /// The state that `node` reports next has this catalog and these voters, which may be new.
+    /// Reports the catalog and voters, possibly changed, of the state that the node reports next.
     fn has_catalog(&self, _: NodeId, _: &Catalog, _: &Configuration) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
-    /// `node` answers reads on its lease, without asking a quorum.
+    /// `node` serves reads on its leader lease, without asking a quorum.
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace);
-    /// `node`, the learner of a split, forks from this state of its parent.
+    /// A split learner forks from this state of the parent shard.
     fn forks(&self, _: NodeId, _parent: ShardId, _: &Keyspace) {}
-    /// `node` has ended a turn of its loop, in which it has done this work.
+    /// `node` has finished an event loop iteration, in which it did the work `spent`.
     fn turned(&self, node: NodeId, spent: Spent);
 }

@@ -9,7 +9,7 @@ use quorate_consensus::codec::{DecodeError, Reader};
 /// The first cluster format that stores a [`Presentation`].
 pub const PRESENTATION_FORMAT: u64 = 6;
 
-/// The record's name in the system space.
+/// The key of the system record.
 pub(crate) const RECORD: &[u8] = b"presentation";
 
 /// The values of the settings `always-primary` and `cluster-direct-routing`.

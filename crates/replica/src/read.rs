@@ -35,16 +35,16 @@ use crate::rights;
 use crate::scripts::Scripts;
 use crate::session::{Retracted, Waiter};
 
-/// One read whose turn has come.
+/// A read that is ready to execute.
 struct PendingRead<'a> {
     waiter: Waiter,
     part: &'a [u8],
-    /// The leader's time at which expiry is judged.
+    /// The leader's time at which the read evaluates expiry.
     now_ms: u64,
 }
 
 impl Reads {
-    /// Executes the reads that need not wait any more; true if there were any.
+    /// Executes all reads that no longer have to wait. Returns true if there were any.
     pub(crate) fn serve(
         &mut self,
         on: &mut Local,
@@ -90,7 +90,8 @@ impl Reads {
         self.take_immediate()
     }
 
-    /// Returns true if an indexed read may be a later read of a session that has an immediate read.
+    /// True if a session with an immediate read also has a read with a read index, which may be the
+    /// later of the two.
     fn may_overtake_immediate(&self) -> bool {
         let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.waiters).peekable();
         indexed.peek().is_some() && {
@@ -165,9 +166,9 @@ impl Reads {
         Ok(())
     }
 
-    /// Answers a read that has run, unless it has met a key that expired after the last timestamp.
-    /// Such a key is gone for good only when that time is committed: a new leader with a slower
-    /// clock would show it again.
+    /// Replies to a read, unless it found a key that expired after the last committed timestamp.
+    /// Such a read waits until the expiry time is committed, because a new leader with a slower
+    /// clock would otherwise make the key reappear.
     #[inline]
     fn finish(&mut self, on: &mut Local, read: PendingRead<'_>, outcome: Read) {
         match outcome {
@@ -186,8 +187,8 @@ impl Reads {
         on.answer(read.waiter, answer);
     }
 
-    /// Executes a read again when `timestamp_ms` is applied, and then the later ones of its
-    /// session.
+    /// Queues a read, and the later reads of its session, to run again once `timestamp_ms` is
+    /// applied.
     fn park_read(&mut self, on: &Local, read: PendingRead<'_>, timestamp_ms: u64) {
         let PendingRead { waiter, part, now_ms } = read;
         let (later, index, now_ms) =
@@ -213,7 +214,7 @@ impl Reads {
         }
     }
 
-    /// On each tick: fails overdue reads, and asks again for what may be lost.
+    /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
     pub(crate) fn on_tick(&mut self, on: &mut Local) {
         if let Some(limit) = on.now().0.checked_sub(on.patience()) {
             for batch in self.take_overdue(Mono(limit)) {
@@ -231,7 +232,7 @@ impl Reads {
         }
     }
 
-    /// This node has stopped.
+    /// Fails all waiting reads with `error`, because this node has stopped.
     pub(crate) fn fail_all(&mut self, on: &mut Local, error: &Error) {
         let waiting = self.take_overdue(Mono(Duration::MAX));
         for batch in waiting.into_iter().chain(self.deferred.take_all()) {

@@ -59,7 +59,8 @@ use crate::write::cleaning::{Allowance, CleanupPace};
 use crate::write::eviction::Eviction;
 use crate::write::staging::Staging;
 
-/// The Raft group, the state machine and the parts between them.
+/// This node's copy of one Raft group: its Raft instance, its state machine, and the components
+/// that move commands between them.
 pub struct Replica {
     pub(crate) local: Local,
     pub(crate) admission: Admission,
@@ -69,7 +70,8 @@ pub struct Replica {
     pub(crate) scripts: Scripts,
     pub(crate) staging: Staging,
     pub(crate) tickets: Tickets,
-    /// The next entry, while the leader waits for its blocked clients to be confirmed.
+    /// The next entry, which the leader proposes once it has confirmed that the blocked clients
+    /// served by that entry are still connected.
     pub(crate) draft: Option<Draft>,
     pub(crate) cleanup: CleanupPace,
     pub(crate) freeing: Allowance,
@@ -84,20 +86,20 @@ pub struct Replica {
     pub(crate) users: UserChanges,
     pub(crate) divergence: Divergence,
     pub(crate) timings: Timings,
-    /// What Raft has handed out, and is not done yet.
+    /// The output of Raft that the replica has not processed yet.
     pub(crate) out: Output,
-    /// The end of the log at start. Entries up to here may have been applied before, so they send
-    /// no keyspace events.
+    /// The last log index at startup. Entries up to this index may have been applied before the
+    /// restart, so they emit no keyspace events.
     pub(crate) told_to: Index,
-    /// The node wants to know of entries from this one on.
+    /// The node has asked to be notified of each applied entry from this index on.
     pub(crate) awaited: Option<Index>,
-    /// The learners of a split that have yet to say that they have applied these entries.
+    /// During a split: the index that each member has yet to confirm as applied.
     pub(crate) awaited_learners: BTreeMap<NodeId, Index>,
-    /// How many sessions of clients are open.
+    /// The number of open client sessions.
     pub(crate) clients: usize,
-    /// As of the last tick, the voters that this node reaches are no quorum without it.
+    /// True if, at the last tick, the other reachable voters did not form a quorum.
     pub(crate) is_needed_for_quorum: bool,
-    /// The hard state that the log had at start, and the first entry that it may have lost.
+    /// The hard state at startup, and the highest entry that log recovery may have truncated.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
 }
@@ -118,39 +120,39 @@ impl std::fmt::Debug for Replica {
 
 /// Everything that a replica needs to start.
 pub struct Start {
-    /// Its group.
+    /// The ID of the replica's Raft group.
     pub id: GroupId,
-    /// Its settings.
+    /// The replica's settings.
     pub settings: Settings,
-    /// Its cluster; 0 while the node is in none.
+    /// The cluster ID, or 0 if the node has not joined a cluster.
     pub cluster: ClusterId,
-    /// The number of the node; 0 while it is in no cluster.
+    /// The node's member ID, or 0 if the node has not joined a cluster.
     pub node: NodeId,
     /// The name of the node.
     pub name: String,
-    /// What the node waits for while it is in no cluster, in words.
+    /// Describes what the node is waiting for until it joins a cluster.
     pub waits_for: String,
-    /// The subscriber counts.
+    /// The Pub/Sub subscriber counts, for scripts.
     pub listeners: Rc<dyn Listeners>,
     /// The log, which all groups of a node share.
     pub log: SharedLog,
-    /// The lanes, which all groups of a node share, too.
+    /// The worker threads, which all groups of a node share.
     pub lanes: Rc<Lanes>,
     /// Raft's hard state, as found in the log.
     pub hard_state: HardState,
-    /// The first entry that the log may have lost, if its end is in doubt.
+    /// The highest entry that log recovery may have truncated, if any.
     pub doubt: Option<Doubted>,
-    /// The state.
+    /// The state machine.
     pub machine: Machine,
-    /// The state's place in the log; `None` if the state is empty.
+    /// The log position of the state in `machine`, or `None` if that state is empty.
     pub mark: Option<SnapshotMark>,
     /// Where snapshots are kept.
     pub store: SnapshotStore,
     /// The size of the newest snapshot file.
     pub snapshot_bytes: u64,
-    /// Its share of the volume.
+    /// The replica's share of the disk space.
     pub volume: Measured,
-    /// The saved verdict on the state.
+    /// The result of the divergence check, if an earlier run saved one.
     pub verdict: Option<Verdict>,
 }
 
@@ -161,7 +163,7 @@ impl std::fmt::Debug for Start {
 }
 
 impl Replica {
-    /// A replica that is in no group yet: see [`Replica::join`].
+    /// Creates a replica. It does not take part in Raft until [`Replica::join`] is called.
     pub fn new(env: &Env, start: Start, jobs: Jobs) -> Self {
         let Start { id, settings, cluster, node, name, listeners, log, lanes, machine, .. } = start;
         let (now, told_to) = (env.clock.now(), log.borrow().last_index(id));
@@ -235,7 +237,7 @@ impl Replica {
         }
     }
 
-    /// True for a call of a script or function with the flag `no-writes`, if this node knows it.
+    /// True if the command calls a script or function that this node knows to be `no-writes`.
     pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
         crate::scripts::is_read_only(self.keyspace(), spec, args)
     }
@@ -245,12 +247,12 @@ impl Replica {
         self.scripts.shared.tap = tap;
     }
 
-    /// The function that has run longest on this node's lanes.
+    /// The longest-running function on this node's worker threads.
     pub fn running_function(&self) -> Option<Running> {
         self.scripts.shared.running.oldest(self.local.env.clock.wall_us())
     }
 
-    /// The group's timing.
+    /// The timing parameters of the Raft group.
     pub fn pace(&self) -> Pace {
         self.settings.pace
     }
@@ -266,8 +268,8 @@ impl Replica {
             && self.staging.is_idle()
     }
 
-    /// Ends a turn. True if the turn's budget was used up, so that work may be left for the next
-    /// one. `besides` gives the node's own work in this turn, which the observer is told of, too.
+    /// Ends an event loop iteration. Returns true if its budget was used up, so work may remain.
+    /// `besides` returns the node's own work, which is added to the total for the observer.
     pub fn end_turn(&mut self, besides: impl FnOnce() -> Spent) -> bool {
         let was_spent = self.is_turn_spent();
         self.local.note_spent();
@@ -290,7 +292,7 @@ impl Replica {
         self.tickets.fail_all(on, stopped, unknown);
         self.staging.fail_all(on, stopped, unknown);
         self.users.end(on);
-        // A read that gets no answer has changed nothing.
+        // An unfinished read has changed nothing, so its outcome is never unknown.
         self.reads.fail_all(on, stopped);
         on.availability.stopped = Some(reason);
     }

@@ -10,7 +10,7 @@ use crate::jobs::{Job, Report};
 use crate::replica::Replica;
 
 impl Replica {
-    /// Takes the result of a job.
+    /// Passes the result of a worker thread's job to the component that waits for it.
     pub fn take_report(&mut self, Report(job): Report) -> Result<(), Stop> {
         let Self { local: on, writes, durability, scrub, .. } = self;
         match job {
@@ -75,11 +75,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Old entries were read. If they are damaged, this node stops: it would block a follower for
-    /// ever. Its next start finds the damage too, and fetches the state from the others.
+    /// Passes old entries that were read for a follower to Raft. Corruption stops this node,
+    /// because the follower could never catch up. The restart finds the corruption too, and fetches
+    /// the state.
     fn fetched(&mut self, fetch: Fetch, read: Result<Vec<LogEntry>, LogError>) -> Result<(), Stop> {
         let entries = read.or_else(|error| match error {
-            // The log was cut meanwhile.
+            // The log was compacted meanwhile.
             LogError::Purged { index, .. } if self.log.borrow().first_index(self.id) > index => {
                 Ok(Vec::new())
             }
@@ -99,7 +100,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Old entries for followers are read on the lane.
+    /// Starts reading old entries for followers on a worker thread. True if Raft requested any.
     pub fn start_fetches(&mut self) -> bool {
         let Some(group) = &mut self.local.group else { return false };
         let fetches = group.take_fetches(|node| self.local.links.is_busy(node));

@@ -11,8 +11,8 @@ use quorate_keyspace::Keyspace;
 use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 
-/// Refuses a part that was checked under rights which no user has in this state, or that needs
-/// data which this group does not own.
+/// Rejects a request if no user has the ACL version that it was checked against, or if it needs
+/// data that this group does not own.
 #[inline]
 pub(crate) fn check(
     keyspace: &Keyspace,
@@ -26,7 +26,7 @@ pub(crate) fn check(
     check_ownership(catalog, parts, part)
 }
 
-/// The second half of [`check`].
+/// Performs only the ownership test of [`check`].
 #[inline]
 pub(crate) fn check_ownership(
     catalog: &Catalog,
@@ -40,14 +40,14 @@ pub(crate) fn check_ownership(
     }
 }
 
-/// A request has no scope if its machine had no router yet, or if the node has sent it itself.
+/// Checks a request without a scope: its node had no router yet, or issued the request itself.
 #[inline(never)]
 fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {
     let uses_keys = |it: &Command| match Need::of(it.db, it.spec, parts.args(it)) {
         Ok(need) => need != Need::One(Scope::Root),
         Err(_) => reaches_keys(it.spec),
     };
-    // The entry does not say what a script has read. So a trial refuses the same, before it runs.
+    // The entry omits a script's reads, so every script is rejected, as it is before its trial.
     let may_use_keys = || match part {
         Part::Tried { .. } => true,
         Part::Transaction { watches, .. } if !watches.is_empty() => true,
@@ -56,7 +56,8 @@ fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Res
     if catalog.has_given_all_keys() && may_use_keys() { Err(Error::moved()) } else { Ok(()) }
 }
 
-/// The refusal is no reply, because the idempotency table would keep that.
+/// Checks that this group owns the scope. Fails with an error, because a reply would be cached in
+/// the idempotency table.
 #[inline(never)]
 fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
     let FullScope { scope, namespace, mut version } = full;
@@ -80,7 +81,7 @@ fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
     if is_owned { Ok(()) } else { Err(Error::moved()) }
 }
 
-/// The error for a part whose rights have changed.
+/// The error for a request whose user's permissions have changed.
 #[cold]
 pub(crate) fn changed() -> Error {
     Error::not_applied(

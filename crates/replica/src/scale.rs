@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A sum of [`SharedLoad`]s, on any threads. A clone is the same scale.
+/// The sum of all [`SharedLoad`]s. Clones share it across threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedScale(Arc<AtomicU64>);
 
@@ -19,7 +19,7 @@ impl SharedScale {
     }
 }
 
-/// Bytes that are counted on a shared scale.
+/// One contribution to a shared byte count.
 #[derive(Debug)]
 pub struct SharedLoad {
     scale: SharedScale,
@@ -37,7 +37,7 @@ impl SharedLoad {
         self.bytes
     }
 
-    /// All other loads on its scale.
+    /// The sum of all other contributions.
     pub(crate) fn others(&self) -> u64 {
         self.scale.bytes() - self.bytes
     }

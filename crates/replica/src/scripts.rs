@@ -28,22 +28,22 @@ use crate::settings::Settings;
 
 pub(crate) use self::node::is_read_only;
 
-/// The Lua VM of a replica, and the trial that is under way.
+/// The Lua VM of a replica, and the trial execution in progress.
 #[derive(Default)]
 pub(crate) struct Scripts {
-    /// The loop's Lua VM, made for its first script.
+    /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: Shared,
     pub(crate) trying: Option<Trying>,
     pub(crate) next_number: u64,
-    /// Trials that have gone to the lane.
+    /// The number of trial executions that were moved to a worker thread.
     pub(crate) on_lane: u64,
-    /// The earliest time that the next script may be told, so that no two get the same.
+    /// The minimum clock value for the next script, so that no two scripts see the same time.
     pub(crate) time_us: Cell<u64>,
 }
 
-/// The limits of a script on a member. Up to three run there at a time, and each must be able to
-/// pass the largest value on, which takes a copy of it.
+/// The memory limits of a script. A replica runs up to three scripts at a time, and each needs
+/// enough memory to copy the largest value.
 #[inline]
 pub(crate) fn limits(Settings { max_memory_bytes, share, .. }: &Settings) -> Limits {
     let (whole, most) =
@@ -52,7 +52,7 @@ pub(crate) fn limits(Settings { max_memory_bytes, share, .. }: &Settings) -> Lim
     Limits { memory_bytes, kept_bytes: share.of(most.kept_bytes) }
 }
 
-/// The VM in `place` with these limits. It is made if there is none yet.
+/// Returns the VM in `place` with `limits` applied, and creates the VM if needed.
 pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut Interpreter {
     let lua = place.get_or_insert_with(|| Interpreter::new(limits));
     lua.set_limits(limits);
@@ -60,7 +60,7 @@ pub(crate) fn limited(place: &mut Option<Interpreter>, limits: Limits) -> &mut I
 }
 
 impl Scripts {
-    /// True while a trial is on the lane or waits for its keys: nothing else may enter the log.
+    /// True while a trial runs on a worker thread or waits for keys. Nothing else may be proposed.
     pub(crate) fn is_trying(&self) -> bool {
         self.trying.is_some()
     }

@@ -28,13 +28,13 @@ use crate::jobs::Job;
 use crate::local::Local;
 use crate::snapshots::Durability;
 
-/// How long the result is reported, so that slower members can compare.
+/// How long a member keeps sending its scrub hash, so that slower members can compare.
 const TOLD: Duration = Duration::from_secs(3600);
 
 /// Bytes that one step reads, so that a scrub takes a small share of each tick.
 const STEP_BYTES: usize = 1024 * 1024;
 
-/// A walk through the content of a view.
+/// An incremental pass that hashes all records in a keyspace view.
 pub(crate) struct Walk {
     index: Index,
     export: Export,
@@ -43,7 +43,7 @@ pub(crate) struct Walk {
 }
 
 impl Walk {
-    /// True when more is left.
+    /// Hashes the next chunk. Returns true if more remains.
     fn step(&mut self) -> Result<bool, EngineError> {
         self.piece.clear();
         let more = self.export.next(STEP_BYTES, &mut self.piece)?;
@@ -57,9 +57,9 @@ impl Walk {
 enum Stage {
     #[default]
     Idle,
-    /// The content; `None` while a step is on its way.
+    /// Hashing the records. `None` while a worker thread runs a step.
     Content(Option<Box<Walk>>),
-    /// The log, from `next` to before `end`.
+    /// Rereading the log from `next` up to, but excluding, `end`.
     Log { next: Index, end: Index, reading: bool },
 }
 
@@ -71,17 +71,18 @@ struct Finding {
     at: Mono,
 }
 
-/// All work on scrubs.
+/// The progress and the results of a replica's scrubs.
 #[derive(Default)]
 pub(crate) struct Scrub {
     stage: Stage,
     finding: Option<Finding>,
-    /// Damage that was found. The node stops when the others can do without it.
+    /// The corruption that was found. The node stops once all other voters are reachable.
     damage: Option<String>,
     pub(crate) done: u64,
 }
 
-/// Whether a day of the cluster ends between two timestamps. A cluster's first timestamp ends none.
+/// True if a scrub period (a day) ends between two timestamps. A cluster's first timestamp never
+/// does.
 fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) -> bool {
     let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
     let day_of = |timestamp_ms: u64| timestamp_ms.saturating_add(cluster.0 % every_ms) / every_ms;
@@ -94,13 +95,13 @@ pub(crate) fn is_scrub_due(on: &Local, now_ms: u64) -> bool {
 }
 
 impl Scrub {
-    /// The hash over all records, at the index where this node took it last.
+    /// The log index and the hash of all records from this node's last scrub.
     pub(crate) fn finding(&self) -> Option<(Index, u64)> {
         self.finding.map(|finding| (finding.index, finding.hash))
     }
 
-    /// The entry just applied has advanced the state's time from `before_ms`. If a scrub is still
-    /// running, the new day gets none.
+    /// Starts a scrub if the entry just applied has advanced the state's time from `before_ms` into
+    /// a new day. That day is skipped if a scrub is still running.
     pub(crate) fn begin_if_due(&mut self, on: &Local, before_ms: u64) {
         let keyspace = on.keyspace();
         let (every, cluster) = (on.settings.scrub_every, on.cluster);
@@ -117,7 +118,7 @@ impl Scrub {
         })));
     }
 
-    /// On each tick: starts the next step, and acts on damage that was found.
+    /// On each tick: starts the next step, and stops a corrupt node if all other voters are up.
     pub(crate) fn on_tick(&mut self, on: &Local, durability: &mut Durability) -> Result<(), Stop> {
         self.step(on, durability);
         let can_be_spared = |_: &mut String| {
@@ -166,7 +167,7 @@ impl Scrub {
         tracing::info!(node = on.name, index, "scrubbed");
     }
 
-    /// A part of the content was read.
+    /// Handles the result of hashing one chunk of the records.
     pub(crate) fn content_scrubbed(
         &mut self,
         on: &Local,
@@ -189,7 +190,7 @@ impl Scrub {
         }
     }
 
-    /// A part of the log was read.
+    /// Handles the result of rereading one chunk of the log.
     pub(crate) fn log_scrubbed(
         &mut self,
         on: &Local,
@@ -206,7 +207,7 @@ impl Scrub {
                 }
                 None => return self.scrub_over(on, durability),
             },
-            // The log was cut meanwhile, which is normal. Any other missing segment is damage.
+            // The log was compacted meanwhile. Any other missing segment is corruption.
             Err(LogError::Purged { index, .. }) if on.log.borrow().first_index(on.id) > index => {
                 return;
             }
@@ -221,9 +222,9 @@ impl Scrub {
         }
     }
 
-    /// Records damage that a scrub, a backup or a snapshot transfer has found. Clients are safe,
-    /// because their reads check the bytes too, so this node does not stop until the majority can
-    /// do without it.
+    /// Records corruption that a scrub, a backup or a snapshot transfer has found. Client reads
+    /// verify checksums too, so this node safely keeps running until all other voters are
+    /// reachable.
     pub(crate) fn found_damage(&mut self, on: &Local, what: String) {
         if self.damage.is_some() {
             return;
@@ -238,7 +239,7 @@ impl Scrub {
         self.damage = Some(what);
     }
 
-    /// Tells the others what this node has found, as long as they may need it.
+    /// Sends the last scrub hash to the other members, unless it is too old to be needed.
     pub(crate) fn tell_finding(&self, on: &Local) {
         let Some(Finding { index, hash, at }) = self.finding else { return };
         let Some(group) = &on.group else { return };

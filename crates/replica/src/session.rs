@@ -43,7 +43,7 @@ use crate::admission::demand::Demand;
 use crate::admission::window::Permit;
 use crate::entry::Conditions;
 
-/// A command that waits for the session's earlier ones, encoded as a part.
+/// An encoded command that waits for earlier commands of its session.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldCommand {
     pub(crate) number: u64,
@@ -52,17 +52,17 @@ pub(crate) struct HeldCommand {
     pub(crate) demand: Demand,
 }
 
-/// Held commands that go on, each with its bytes.
+/// A held command that may now start, with its encoded bytes.
 pub(crate) type Released = (Waiter, Vec<u8>);
 
-/// The most held reads that go along with the next write. Each new write checks all of them.
+/// The most held reads that can join the batch of the next write. Each new write checks them all.
 const TAKEN_ALONG_MAX: usize = 256;
 
-/// The most wide reads of a node that are placed and not answered, because each one's view keeps
-/// the values that later writes replace. Further wide reads wait for the writes before them.
+/// The most unfinished wide reads that may be placed between writes. Each takes a keyspace view,
+/// which pins the values that later writes replace. Further wide reads wait for earlier writes.
 const VIEWS_MAX: usize = 256;
 
-/// Counts the wide reads of a node that are placed. Each such read holds one reference.
+/// Counts the wide reads that are placed between writes. Each such read holds one reference.
 #[derive(Debug, Default)]
 pub(crate) struct Views(Rc<()>);
 
@@ -76,23 +76,23 @@ impl Views {
     }
 }
 
-/// Whether a command changes something, and if not, how it is to be answered.
+/// Whether a command is a write or a read, and how it is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandKind {
     Write,
-    /// A write of many steps. No other command of its session runs beside it.
+    /// A large write that is split into many entries. Its session runs no other command meanwhile.
     Staged,
     Read(Consistency, ReadCost),
 }
 
-/// How much a read looks at.
+/// How much data a read accesses, which determines whether it can run between pipelined writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReadCost {
-    /// Some keys, by their names. Between writes it is answered while their entry is applied.
+    /// The read accesses named keys. Between writes, it runs while their entry is applied.
     Keys,
-    /// More than that. Between writes it takes a view, and is answered on a lane.
+    /// The read accesses more data. Between writes, it runs on a worker thread, on a keyspace view.
     Wide,
-    /// It runs scripts, or its answers must not pile up: it is never placed.
+    /// The read runs scripts, or its replies must not pile up. It never runs between writes.
     Alone,
 }
 
@@ -110,65 +110,65 @@ impl CommandKind {
     }
 }
 
-/// An answer, and its counted bytes.
+/// A reply, and the memory charged for it to the buffer pool.
 pub(crate) type Weighed = (Answer, Option<Box<Charge>>);
 
-/// Smaller answers are not worth weighing.
+/// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large answers own their memory until the connection takes them. Lists, copies and the
-/// answers of writes always do. All other answers share their memory with the engine.
+/// Which large replies own their memory until the connection takes them. Lists, copies and the
+/// replies to writes always do. All other replies share their memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Owned {
-    /// All: the engine reads them from a disk.
+    /// All replies, because the engine reads values from disk.
     #[default]
     All,
-    /// Answers between writes that rebuild large values, because the engine soon drops those
-    /// versions.
+    /// Replies to reads between writes that rebuild large values, because the engine soon drops
+    /// those versions.
     Remade,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Answers from number `base` on; `None` if it is not there yet.
+    /// The replies to the commands from number `base` on. `None` marks an unfinished command.
     answers: VecDeque<Option<Weighed>>,
-    /// Counts answers until the connection takes them, if set.
+    /// The buffer pool, if any, that is charged for replies until the connection takes them.
     pool: Option<Pool>,
-    /// The session's account in `pool`, opened for the first large answer.
+    /// The session's account in `pool`, opened for the first large reply.
     account: OnceCell<Account>,
     permits: Permits,
     owned: Owned,
-    /// True while there may be unfinished writes that make values anew.
+    /// True while an unfinished write may rebuild or copy a large value.
     remakes: bool,
     base: u64,
-    /// Unfinished writes.
+    /// The number of unfinished writes.
     writes: usize,
-    /// The unfinished write is staged.
+    /// True if the unfinished write is staged, that is, split into many entries.
     is_staging: bool,
-    /// Unfinished reads that were placed between them.
+    /// The number of unfinished reads that are placed between writes.
     placed: usize,
-    /// The wide ones among them, as [`Views`] counts them.
+    /// One reference to the [`Views`] counter for each wide read that is placed between writes.
     views: Vec<Rc<()>>,
-    /// Unfinished reads that are not placed between writes.
+    /// The number of unfinished reads that are not placed between writes.
     reads: usize,
-    /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
+    /// How many of `reads` must not bypass unapplied entries (see [`crate::read::overtaking`]).
     held_back: usize,
     read_order: ReadOrder,
-    /// The number after the last write that was begun.
+    /// One more than the command number of the last started write.
     last_begun: u64,
-    /// The number after the last write that took effect, or may have.
+    /// One more than the command number of the last write that took effect, or may have.
     last_effect: u64,
     held: VecDeque<HeldCommand>,
     waker: Option<Waker>,
-    /// Nobody takes answers any more.
+    /// True once the session has ended, so no client will read its replies.
     is_abandoned: bool,
     seen: u64,
     consistency: Option<Consistency>,
-    /// The tickets of its blocked commands.
+    /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
     pops: Pops,
     worker: Worker,
-    /// The rights of its user, if it has one.
+    /// The version of the permissions of the session's user, if it has a user.
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
     signature: Option<u64>,
@@ -181,44 +181,44 @@ struct State {
 #[derive(Clone, Debug, Default)]
 pub struct Pipeline(Rc<RefCell<State>>);
 
-/// What to do with a command that a session hands in.
+/// Whether a newly submitted command may start.
 #[derive(Debug)]
 pub(crate) enum Turn {
-    /// Execute it now.
+    /// Execute the command now.
     Go(Waiter),
-    /// Keep it, under this number, until the session's earlier ones are answered.
+    /// Hold the command under this number until the session's earlier commands finish.
     Hold(u64),
 }
 
 impl Pipeline {
-    /// Creates a pipeline that counts its `owned` answers in `pool`, so that a client which reads
+    /// Creates a pipeline that charges its `owned` replies to `pool`, so that a client which reads
     /// slowly can't fill the memory.
     pub(crate) fn weighing(pool: Pool, owned: Owned) -> Self {
         Self(Rc::new(RefCell::new(State { pool: Some(pool), owned, ..State::default() })))
     }
 
-    /// Notes that the next write makes a value anew from the old one and a few bytes.
+    /// Records that the next write may rebuild or copy a large value.
     pub(crate) fn remakes(&self) {
         self.0.borrow_mut().remakes = true;
     }
 
-    /// True while there may be unfinished writes that make values anew.
+    /// True while an unfinished write may rebuild or copy a large value.
     pub(crate) fn is_remaking(&self) -> bool {
         self.0.borrow().remakes
     }
 
-    /// True while a read that is handed in has to wait for writes, or is placed between them.
+    /// True if a new read would have to wait for earlier writes, or be placed between them.
     pub(crate) fn is_writing(&self) -> bool {
         let state = self.0.borrow();
         state.writes + state.placed > 0 || !state.held.is_empty()
     }
 
-    /// Numbers a new command that needs no admission.
+    /// Registers a new command that is exempt from admission control.
     pub(crate) fn enter(&self, kind: CommandKind) -> Turn {
         self.enter_with(kind, Demand::default())
     }
 
-    /// Numbers a new command.
+    /// Assigns the next number to a new command, and decides whether the command may start.
     #[inline]
     pub(crate) fn enter_with(&self, kind: CommandKind, demand: Demand) -> Turn {
         let mut state = self.0.borrow_mut();
@@ -230,8 +230,8 @@ impl Pipeline {
         }
     }
 
-    /// Numbers and answers a command that will not be executed; it keeps its place among the
-    /// answers.
+    /// Queues the reply to a command that will not be executed. The reply is delivered in
+    /// submission order.
     pub(crate) fn refuse(&self, answer: Answer) {
         let mut state = self.0.borrow_mut();
         let first = state.answers.is_empty();
@@ -250,8 +250,8 @@ impl Pipeline {
         state.held.push_back(held);
     }
 
-    /// The next held command whose turn has come. `takes_reads`: reads may be placed after the last
-    /// write.
+    /// Releases the next held command if it may start. `takes_reads` says whether reads may be
+    /// placed after the last write in its batch.
     pub(crate) fn release(&self, takes_reads: bool, views: &Views) -> Option<Released> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
@@ -287,44 +287,44 @@ impl Pipeline {
         Some((reads, (Waiter::new(self, number, kind, Some(permit)), part)))
     }
 
-    /// The highest index that the session has seen.
+    /// The highest log index that the session's replies have reflected.
     pub fn seen(&self) -> u64 {
         self.0.borrow().seen
     }
 
-    /// Sets the default consistency of its reads.
+    /// Sets the default consistency of the session's reads.
     pub fn set_consistency(&self, consistency: Option<Consistency>) {
         self.0.borrow_mut().consistency = consistency;
     }
 
-    /// Its commands are judged by the rights of `acl_version` from now on.
+    /// Records that the session's subsequent commands were authorized under `acl_version`.
     pub fn act_under(&self, acl_version: AclVersion) {
         self.0.borrow_mut().acl_version = Some(acl_version);
     }
 
-    /// Its commands take effect only if the group owns `scope`, from now on.
+    /// Makes the session's subsequent commands take effect only if the group owns `scope`.
     pub fn set_scope(&self, scope: FullScope) {
         self.0.borrow_mut().scope = Some(scope);
     }
 
-    /// Its commands have no scope, from now on.
+    /// Removes the scope condition from the session's subsequent commands.
     pub fn forget_scope(&self) {
         self.0.borrow_mut().scope = None;
     }
 
-    /// Wakes the task that waits for the next answer.
+    /// Wakes the task that waits for the next reply.
     pub fn wake(&self) {
         let waker = self.0.borrow_mut().waker.take();
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// What must hold for its next command.
+    /// The ACL version and scope that must still be valid when the next command executes.
     pub(crate) fn conditions(&self) -> Conditions {
         let State { acl_version, scope, .. } = *self.0.borrow();
         Conditions { acl_version: acl_version.unwrap_or(AclVersion::TRUSTED), scope }
     }
 
-    /// Its commands are those of `sender` from now on.
+    /// Attributes the session's subsequent commands to `sender`.
     pub fn act_as(&self, sender: Sender) {
         let state = &mut *self.0.borrow_mut();
         state.worker.identify(&sender.actor);
@@ -342,7 +342,7 @@ impl Pipeline {
         self.0.borrow_mut().signature = signature;
     }
 
-    /// The rights of its user.
+    /// The version of the permissions of the session's user.
     pub(crate) fn acl_version(&self) -> AclVersion {
         self.conditions().acl_version
     }
@@ -351,7 +351,7 @@ impl Pipeline {
         self.0.borrow().consistency
     }
 
-    /// The tickets under which its commands wait.
+    /// The tickets (IDs) of the session's blocked commands.
     pub(crate) fn tickets(&self) -> Vec<u64> {
         self.0.borrow().tickets.clone()
     }
@@ -361,22 +361,22 @@ impl Pipeline {
         !self.0.borrow().tickets.is_empty()
     }
 
-    /// Its session has ended.
+    /// Marks the session as ended, so no client will read its replies.
     pub fn abandon(&self) {
         self.0.borrow_mut().is_abandoned = true;
     }
 
-    /// The number of answers that the connection has yet to take.
+    /// The number of replies that the connection has yet to take.
     pub fn outstanding(&self) -> usize {
         self.0.borrow().answers.len()
     }
 
-    /// The next answer, in the order of submission.
+    /// Polls for the next reply, in submission order.
     pub(crate) fn poll_answer(&self, cx: &mut Context<'_>) -> Poll<Answer> {
         self.poll_weighed(cx).map(|(answer, _load)| answer)
     }
 
-    /// The next answer, with its counted bytes.
+    /// Polls for the next reply, together with its charge to the buffer pool.
     pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<Weighed> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
@@ -391,7 +391,7 @@ impl Pipeline {
         Poll::Pending
     }
 
-    /// Answers everything that is held.
+    /// Fails all held commands with `error`.
     pub(crate) fn forget_held(&self, error: &Error) {
         let mut state = self.0.borrow_mut();
         state.worker.give_up();
@@ -406,7 +406,7 @@ impl Pipeline {
         }
     }
 
-    /// Gives the answer to command `number`. True when held commands may go on now.
+    /// Stores the reply to the command of `waiter`. Returns true if held commands may now start.
     fn answer(&self, waiter: &Waiter, answer: Answer, index: u64) -> bool {
         let (number, kind) = (waiter.number, waiter.kind);
         let mut state = self.0.borrow_mut();
@@ -436,7 +436,7 @@ impl Pipeline {
         if let Some(slot) = state.answers.get_mut(at) {
             *slot = Some(weighed);
         }
-        // One wake-up per turn is enough: the front-end takes all that is there.
+        // One wake-up is enough, because the front-end then takes all available replies.
         if at == 0
             && let Some(waker) = state.waker.take()
         {
@@ -454,8 +454,8 @@ impl State {
         self.base + self.answers.len() as u64
     }
 
-    /// Counts a large answer, or refuses it if there is no space. The answer to a write is never
-    /// refused, because the write has happened.
+    /// Charges a large reply to the buffer pool, or replaces it with an error if the pool is full.
+    /// The reply to a write is never replaced, because the write has taken effect.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
         let Ok(reply) = &answer else { return (answer, None) };
         let Some(pool) = self.pool_of(waiter.kind, reply) else { return (answer, None) };
@@ -479,7 +479,7 @@ impl State {
         account
     }
 
-    /// The pool for an answer that owns its memory.
+    /// The pool to charge for `reply`, or `None` if the reply does not own its memory.
     fn pool_of(&self, kind: CommandKind, reply: &Reply) -> Option<&Pool> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
         let is_from_write = matches!(reply, Reply::Bulk(_)) && kind.is_write();
@@ -490,8 +490,8 @@ impl State {
         self.pool.as_ref().filter(|_| is_owned)
     }
 
-    /// Counts a command as begun, unless it has to wait for commands of the other kind or for
-    /// admission.
+    /// Counts a command as started and returns its permit. Returns `None` if the command must wait
+    /// for conflicting earlier commands or for admission.
     #[inline]
     fn begin(&mut self, kind: CommandKind, demand: Demand, number: u64) -> Option<Permit> {
         let blocked = match kind {
@@ -513,7 +513,7 @@ impl State {
         Some(permit)
     }
 
-    /// Counts a read as placed.
+    /// Counts a read as placed between writes.
     fn place(&mut self, kind: CommandKind, views: &Views) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
@@ -524,7 +524,7 @@ impl State {
         self.views.truncate(self.views.len() - usize::from(kind.is_wide()));
     }
 
-    /// True when nothing that was begun is unfinished.
+    /// True if all started commands have finished.
     fn is_idle(&self) -> bool {
         self.writes + self.placed + self.reads == 0
     }
@@ -535,8 +535,8 @@ impl State {
     }
 }
 
-/// Waits for the answer to one command. If it is dropped unanswered it answers with an error, so no
-/// path can leave a client waiting.
+/// The handle through which one command receives its reply. Dropping it without a reply fails the
+/// command, so no code path can leave a client waiting.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     pipeline: Pipeline,
@@ -544,14 +544,14 @@ pub(crate) struct Waiter {
     kind: CommandKind,
     permit: Permit,
     is_placed: bool,
-    /// The size of its answer, if it is known already.
+    /// The size of the reply in bytes, if it is already known.
     weight: Option<usize>,
     is_held_back: bool,
     answered: bool,
 }
 
 impl Waiter {
-    /// For a command that has begun with `permit`, or for a placed read, which has none.
+    /// Creates the waiter of a started command. A read between writes has no `permit`.
     fn new(pipeline: &Pipeline, number: u64, kind: CommandKind, permit: Option<Permit>) -> Self {
         Self {
             pipeline: pipeline.clone(),
@@ -565,7 +565,7 @@ impl Waiter {
         }
     }
 
-    /// Sets the size of the answer, so that it need not be computed on the loop.
+    /// Sets the size of the reply, so that the event loop need not compute it.
     pub(crate) fn set_weight(&mut self, bytes: usize) {
         self.weight = Some(bytes);
     }
@@ -579,7 +579,7 @@ impl Waiter {
         self.kind
     }
 
-    /// The client that has sent its command, if the session has named one.
+    /// The client that sent this command, if the session has named one.
     pub(crate) fn sender(&self) -> Option<Rc<Sender>> {
         self.pipeline.0.borrow().senders.of(self.number)
     }
@@ -588,12 +588,12 @@ impl Waiter {
         self.pipeline.0.borrow().signature
     }
 
-    /// True for a read that is between writes.
+    /// True for a read that is placed between writes in a batch.
     pub(crate) fn is_placed(&self) -> bool {
         self.is_placed
     }
 
-    /// This read waits until its index is applied, and so do the later reads of its session.
+    /// Makes this read and the session's later reads wait until their read index is applied.
     pub(crate) fn hold_back(&mut self) {
         if !std::mem::replace(&mut self.is_held_back, true) {
             self.pipeline.0.borrow_mut().held_back += 1;
@@ -605,12 +605,12 @@ impl Waiter {
         self.is_held_back
     }
 
-    /// True while a read of its session is held back.
+    /// True while a read of this session may not bypass unapplied entries.
     pub(crate) fn follows_held_back(&self) -> bool {
         self.pipeline.0.borrow().held_back > 0
     }
 
-    /// Records that this read's answer is true at `index`, which is not applied here yet.
+    /// Records that this read's reply reflects `index`, which this node has not applied yet.
     pub(crate) fn sees(&self, index: u64) {
         let mut state = self.pipeline.0.borrow_mut();
         state.seen = state.seen.max(index);
@@ -620,13 +620,13 @@ impl Waiter {
         self.weight.unwrap_or_else(|| bytes_of(reply))
     }
 
-    /// True when nobody will take the answer.
+    /// True if the session has ended, so no client will read the reply.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.pipeline.0.borrow().is_abandoned
     }
 
-    /// True while its client has large answers to take before this one, or while the node has no
-    /// memory for another large answer.
+    /// True while the client has earlier large replies to read, or while the node has no memory for
+    /// another large reply.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
@@ -635,14 +635,14 @@ impl Waiter {
         let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
         let mut earlier = state.answers.iter().take(before);
         if state.account.get().is_some_and(|account| account.bytes() > UNREAD_BYTES_FREE) {
-            // The next large answer must not wait for memory that only later answers can free.
+            // The next large reply must not wait for memory that only later replies can free.
             return earlier.any(|answer| !matches!(answer, Some((_, None))));
         }
         earlier.any(|answer| matches!(answer, Some((_, Some(_)))))
             || state.pool.as_ref().is_some_and(Pool::is_exhausted)
     }
 
-    /// Returns the account that counts the session's answers, if they are counted.
+    /// Returns the account that is charged for the session's replies, if it has a buffer pool.
     pub(crate) fn account(&self) -> Option<Account> {
         let state = self.pipeline.0.borrow();
         Some(state.account_in(state.pool.as_ref()?).clone())
@@ -668,12 +668,12 @@ impl Waiter {
         state.account_in(pool).check_reply(bytes).err()
     }
 
-    /// The highest index at which an answer to its session was true.
+    /// The highest log index that the session's replies have reflected.
     pub(crate) fn seen(&self) -> u64 {
         self.pipeline.seen()
     }
 
-    /// Gives the answer. Returns the pipeline if its held commands may continue.
+    /// Completes the command. Returns the pipeline if its held commands may continue.
     pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<Pipeline> {
         self.answered = true;
         let answer = match answer {
@@ -687,15 +687,15 @@ impl Waiter {
         resumes.then(|| self.pipeline.clone())
     }
 
-    /// Its command has found nothing, and waits under `ticket`; false if nobody would take the
-    /// answer.
+    /// Records that this blocking command found nothing, and now waits under `ticket`. Returns
+    /// false if the session has ended.
     pub(crate) fn wait_under(&self, ticket: u64) -> bool {
         let mut state = self.pipeline.0.borrow_mut();
         if state.is_abandoned {
             return false;
         }
         state.tickets.push(ticket);
-        // The connection may need to know that it waits.
+        // Let the connection notice that its command is blocked.
         if let Some(waker) = state.waker.take() {
             waker.wake();
         }
@@ -707,9 +707,9 @@ impl Waiter {
         self.pipeline.0.borrow_mut().tickets.retain(|other| *other != ticket);
     }
 
-    /// Puts a placed read back among the held commands, because its batch will not answer it. It
-    /// then runs alone after the earlier writes. This fails if a later write of its session took
-    /// effect or still may, because the read would see that write.
+    /// Returns a placed read to the held commands, because its write batch will not execute it. The
+    /// read then runs alone after the earlier writes. This fails if a later write of its session
+    /// took effect or still may, because the read would see that write.
     pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<Pipeline, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();
@@ -734,7 +734,7 @@ impl Drop for Waiter {
         let reason = "this node stopped before the command's result was known";
         let error =
             if self.kind.is_write() { Error::unknown(reason) } else { Error::not_applied(reason) };
-        // Nothing is left that would execute the commands held after it.
+        // The commands held behind this one would never be started, so fail them too.
         if self.pipeline.answer(self, Err(error.clone()), 0) {
             self.pipeline.forget_held(&error);
         }

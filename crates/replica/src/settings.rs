@@ -11,34 +11,34 @@ use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::{Pace, Share};
 use quorate_engine::EngineFactory;
 
-/// What a node tells its replica at the start.
+/// The settings that a node passes to its replica at startup.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The directory of this replica's engine.
     pub engine_dir: PathBuf,
-    /// The factory of its engine.
+    /// Creates the replica's engine.
     pub factory: Arc<dyn EngineFactory>,
     /// The default consistency of reads.
     pub consistency: Consistency,
-    /// How the group keeps time.
+    /// The timing parameters of the Raft group.
     pub pace: Pace,
     /// Writes that grow the data are refused when the engine holds more. With shards, this is the
     /// limit of the whole process.
     pub max_memory_bytes: u64,
-    /// Its part of the other limits of the process.
+    /// This replica's share of the other process-wide limits.
     pub share: Share,
     /// Which keys are evicted beyond the memory limit. It takes effect when this replica leads.
     pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than both this size and the
     /// data. If the data exceed this size, a snapshot is made sooner while there are few writes.
     pub snapshot_log_bytes: u64,
-    /// Entries that stay in the log after a snapshot.
+    /// The number of entries retained after a snapshot.
     pub entries_kept: u64,
-    /// How often all data are read again and compared.
+    /// The interval between scrubs, which verify all data.
     pub scrub_every: Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: Duration,
-    /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
+    /// Writes are rejected once a script has blocked them for this long. Zero disables this.
     pub busy_reply_threshold: Duration,
     /// The longest transaction on versioned keys that this node accepts from its clients.
     pub txn_limits: TxnLimits,
@@ -49,7 +49,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Bytes of entries kept after a snapshot, at most: a few large values must not fill the disk.
+    /// The most log bytes retained after a snapshot, so that large values do not fill the disk.
     pub(crate) fn bytes_kept(&self) -> u64 {
         (self.snapshot_log_bytes / 4).max(1024 * 1024)
     }

@@ -17,12 +17,12 @@ use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 use crate::members::Member;
 
-/// The record's name in the system space.
+/// The key of the system record.
 pub(crate) const RECORD: &[u8] = b"shards";
 
 const ROOT: u8 = 1;
 const SHARD: u8 = 2;
-/// The same records with namespaces, which need cluster format 5.
+/// The tags of root and shard records with namespaces, which need cluster format 5.
 const ROOT_WITH_NAMESPACES: u8 = 3;
 const SHARD_WITH_NAMESPACES: u8 = 4;
 /// The record of a root with namespaces and quotas, which needs cluster format 6.
@@ -30,51 +30,52 @@ const ROOT_WITH_QUOTAS: u8 = 5;
 /// The first cluster format with [`Layout::initial_format`].
 const RECORDED_FORMAT_MIN: u64 = 5;
 
-/// What the root knows about its shards.
+/// The root group's record of the shards, their placement, and the changes in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// Each change adds 1. A root without the record counts as 0.
+    /// Incremented by each change. A root group without a layout has version 0.
     pub version: u64,
     /// The shard of each slot.
     pub map: Arc<ShardMap>,
-    /// The machines that have bootstrapped the root with shards. They bootstrap those, too.
+    /// The nodes that bootstrapped the root group with shards. They also bootstrap those shards.
     pub initial_members: Vec<(NodeId, Member)>,
-    /// Splits go on until there are so many shards.
+    /// The target number of shards. Splits continue until it is reached.
     pub wanted_shards: u16,
     /// The prefixes of the namespace that those splits create or spread. An empty list stands for
     /// the default namespace.
     pub wanted_prefixes: Vec<Prefix>,
-    /// The one split that is under way. The map is that from before it.
+    /// The split in progress, if any. `map` does not reflect this split yet.
     pub split: Option<Split>,
-    /// What an operator wants of that split.
+    /// Whether an operator has asked to cancel or undo the split in progress.
     pub wish: SplitWish,
-    /// The numbers of the splits that have made shards. A member that any other split has made is
-    /// left over, even if a later one has given its shard's number to another child.
+    /// The numbers of the splits that created shards. A replica from any other split is an orphan,
+    /// even if a later split has reused its shard ID.
     pub made_by: Vec<u64>,
-    /// The names of the machines that should vote in each shard, shard 1 first. While it is empty,
-    /// every machine has every shard, and votes as in the root.
+    /// The names of the nodes that should vote in each shard, shard 1 first. If the list is empty,
+    /// every node has every shard, in the same role as in the root group.
     pub placement: Vec<Vec<String>>,
     /// How many shards the initial members bootstrap. All others come from splits.
     pub initial_shards: u16,
-    /// The cluster format in which those shards are bootstrapped. Format 4 does not record it.
+    /// The cluster format in which the initial shards are bootstrapped. Format 4 does not record
+    /// it.
     pub initial_format: Option<u64>,
-    /// The changes of the placement that the shards have not completed, or that wait.
+    /// The placement changes that are in progress or queued.
     pub moves: Vec<Move>,
-    /// The machines that are to be emptied, and then removed.
+    /// The IDs of the nodes that are to be drained of shards, and then removed.
     pub leaving: Vec<u64>,
     /// The memory quotas of namespaces.
     pub quotas: Quotas,
 }
 
-/// What is to become of a split.
+/// The outcome that an operator has requested for the split in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SplitWish {
-    /// It goes on to its end.
+    /// Complete the split.
     #[default]
     GoOn = 1,
-    /// It is cancelled, unless the parent has given the slots up.
+    /// Cancel the split, unless the parent shard has already given up the slots.
     Cancel = 2,
-    /// Its child is lost, and the parent takes the slots back.
+    /// The new shard is lost, so the parent shard takes the slots back.
     Adopt = 3,
 }
 
@@ -86,7 +87,7 @@ impl Layout {
             && self.split.as_ref().is_none_or(Split::is_slots_only)
     }
 
-    /// Its bytes, in the record and in the entry that changes it.
+    /// Encodes the layout, both for the system record and for the log entry that changes it.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
         if self.is_slots_only() && self.quotas.is_empty() {
@@ -180,12 +181,12 @@ impl Layout {
     }
 }
 
-/// The record.
+/// The system record that identifies a group as the root group or as a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardRecord {
-    /// In the root.
+    /// The group is the root group, with this layout.
     Root(Arc<Layout>),
-    /// In a shard.
+    /// The group is a shard that owns these slots.
     Shard(Ownership),
 }
 
@@ -289,8 +290,8 @@ fn put_names(out: &mut Vec<u8>, names: &[String]) {
     names.iter().for_each(|name| put_bytes(out, name.as_bytes()));
 }
 
-/// Appends a plan. Every plan has slots, so an empty set of slots can announce the fields that
-/// cluster format 5 adds.
+/// Appends a split plan. Every plan has slots, so an empty slot set can serve as the marker for the
+/// fields that cluster format 5 adds.
 pub(crate) fn put_split(out: &mut Vec<u8>, plan: &Split) {
     for number in [plan.number, plan.parent.0.into(), plan.child.0.into()] {
         put_varint(out, number);

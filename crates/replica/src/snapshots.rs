@@ -42,22 +42,22 @@ const REPORTS_FORMAT: u64 = 3;
 struct Replay(u64);
 
 impl Replay {
-    /// The size of a log of ordinary writes whose replay takes as long. A few bytes of log can
-    /// stand for seconds of work.
+    /// Converts the work to the size of an ordinary log that takes as long to replay. A few bytes
+    /// of log can cause seconds of work.
     fn bytes(&self) -> u64 {
         const BYTES_PER_RECORD: u64 = 8;
         self.0 * BYTES_PER_RECORD
     }
 }
 
-/// Who makes the state durable. That is decided once, at the start.
+/// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.
 pub(crate) enum Durability {
     Files(SnapshotFiles),
     Engine(Flushes),
 }
 
 impl Durability {
-    /// `bytes` is the size of the newest snapshot file in `store`.
+    /// Selects the method for `engine`. `bytes` is the size of the newest snapshot file in `store`.
     pub(crate) fn new(engine: &dyn Engine, store: SnapshotStore, bytes: u64) -> Self {
         if !engine.is_durable() {
             return Self::Files(SnapshotFiles::new(store, bytes));
@@ -123,17 +123,17 @@ impl Durability {
         });
     }
 
-    /// A piece of the engine's background work has ended.
+    /// Handles the completion of one of the engine's background jobs.
     pub(crate) fn engine_worked(&mut self, on: &mut Local) -> Result<(), Stop> {
         if let Self::Engine(flushes) = self { flushes.engine_worked(on) } else { Ok(()) }
     }
 
-    /// True when no flush up to `index` is left to wait for.
+    /// False while the disk engine has not yet flushed the state up to `index`.
     pub(crate) fn is_flushed(&self, index: Index) -> bool {
         !matches!(self, Self::Engine(flushes) if flushes.durable < index)
     }
 
-    /// The leader's state has taken the place of ours.
+    /// Resets the flush progress after the leader's snapshot has replaced this replica's state.
     pub(crate) fn state_replaced(&mut self, on: &Local) {
         if let Self::Engine(flushes) = self {
             flushes.configurations.clear();

@@ -15,76 +15,76 @@ use quorate_consensus::{Index, NodeId};
 use crate::members::{Member, put_member, read_member};
 use crate::shards::{put_split, read_split};
 
-/// The record's name in the system space.
+/// The key of the system record that tracks the split.
 pub(crate) const RECORD: &[u8] = b"split";
-/// The name of the record with the index of FORK, which outlasts the child's own splits.
+/// The key of the system record with the index of the FORK entry. Later splits preserve it.
 pub(crate) const FORKED: &[u8] = b"forked";
 
-/// The tag of a [`Step`] among the notes of changes.
+/// The tag that identifies a [`Step`] in the context of a configuration entry.
 pub(crate) const NOTE: u8 = 13;
 const SPLIT: u8 = 3;
-/// How the note of SPLIT begins.
+/// The first bytes of the context of a SPLIT entry.
 pub(crate) const SPLIT_NOTE: &[u8] = &[NOTE, SPLIT];
 
-/// One step. Each is the note of a change of members, so a leader proposes it only when it has
-/// applied the step before.
+/// One step of a split. Each step is a configuration change, so a leader proposes it only after
+/// applying the previous step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The machines of this plan may add their learners.
+    /// Starts the split. The plan's nodes may now add their learners.
     Begin(Split),
-    /// One of them does.
+    /// Adds the learner of one of the plan's nodes.
     Join(NodeId, Member),
-    /// SPLIT: the parent serves the child's slots no more.
+    /// SPLIT: the parent stops serving the new shard's slots.
     Split {
-        /// All learners had the entries up to this one.
+        /// An index that all learners had reached at the split.
         kept_after: Index,
         /// The leader's clock. A restore to an earlier time stops before the split.
         at_ms: u64,
     },
-    /// FORK, in the child's log: its learners are the voters of a shard.
+    /// FORK, in the new shard's log: the learners become its voters.
     Fork,
-    /// The root's map has the child, so the parent needs its keys no more.
+    /// The root group's map has the new shard, so the parent may drop the moved keys.
     End,
-    /// There will be no SPLIT.
+    /// Cancels the split before the SPLIT step.
     Cancel,
-    /// An operator has given the child up, and the parent serves its slots again.
+    /// An operator has abandoned the new shard, so the parent serves the slots again.
     Adopt,
 }
 
-/// How far a split has got.
+/// The progress of a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The learners join, and catch up.
     Joining,
-    /// The parent has given the slots up, and keeps what a late learner needs.
+    /// The parent has given up the slots, but retains the log for lagging learners.
     Made {
         /// The index of SPLIT.
         at: Index,
-        /// The log is kept after this entry, which all learners had, for those that are late.
+        /// An index that all learners had reached. The log after it is retained.
         kept_after: Index,
     },
-    /// The child is in the map.
+    /// The new shard is in the root group's map.
     Ended,
     /// The parent has all its slots, after a cancellation or an adoption.
     Cancelled,
-    /// This group is the child.
+    /// This group is the new shard.
     Forked {
         /// The index of FORK.
         at: Index,
     },
 }
 
-/// The last split that a group has had a part in.
+/// The most recent split in which a group took part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SplitRecord {
-    /// Its plan.
+    /// The plan of the split.
     pub plan: Split,
-    /// How far it has got.
+    /// The progress of the split.
     pub stage: Stage,
 }
 
 impl Step {
-    /// The stage after this step at `index`; `None` if it can't follow `before`, and has no effect.
+    /// The stage after this step at `index`, or `None` if the step is invalid in stage `before`.
     pub fn after(&self, before: Option<Stage>, index: Index) -> Option<Stage> {
         Some(match (self, before) {
             (Self::Begin(_), before) if !before.is_some_and(Stage::is_open) => Stage::Joining,
@@ -137,7 +137,7 @@ impl Step {
         })
     }
 
-    /// What it does, for an operator.
+    /// Describes the step for an operator.
     pub fn describe(&self) -> String {
         match self {
             Self::Begin(plan) => {

@@ -10,16 +10,16 @@ use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 
-/// The record's name in the system space.
+/// The key of the system record.
 pub(crate) const RECORD: &[u8] = b"taken-over";
 const FORMAT: u8 = 1;
 /// How many old clusters are kept. Each fail-over and each fail-back adds one.
 const CLUSTERS_MAX: usize = 8;
 
-/// A cluster that must serve no more.
+/// A cluster that was taken over, and must stop serving clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldCluster {
-    /// Its id.
+    /// The old cluster's ID.
     pub cluster: ClusterId,
     /// When it was taken over, in Unix milliseconds.
     pub at_ms: u64,
@@ -27,11 +27,11 @@ pub struct OldCluster {
     pub addrs: Vec<String>,
 }
 
-/// The record.
+/// The system record that lists the clusters that were taken over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TakenOver {
     by: ClusterId,
-    /// The newest one first.
+    /// The old clusters, newest first.
     clusters: Vec<OldCluster>,
 }
 
@@ -41,8 +41,8 @@ impl TakenOver {
         if self.by == cluster { &self.clusters } else { &[] }
     }
 
-    /// The record of the cluster `by`, which takes the place of `old` and of all that `old` has
-    /// taken over: those may still come back.
+    /// Returns the record for cluster `by`, which takes over `old`. It includes the clusters that
+    /// `old` took over, because they may still come back.
     #[must_use]
     pub fn continued(&self, old: OldCluster, by: ClusterId) -> Self {
         let earlier = self.by(old.cluster).iter().cloned();

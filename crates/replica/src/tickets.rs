@@ -44,7 +44,7 @@ use crate::frames::Frame;
 use crate::local::Local;
 use crate::session::{Waiter, Workers};
 
-/// Both sides of the blocked commands: that of their clients, and that of the leader.
+/// The state of blocked commands, both on the client's node and on the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Tickets {
     /// The blocked clients of this node.
@@ -56,14 +56,14 @@ pub(crate) struct Tickets {
 }
 
 impl Tickets {
-    /// Creates the state of a replica whose blocked commands count in `pool`.
+    /// Creates the state of a replica that charges its blocked commands to `pool`.
     pub(crate) fn new(pool: &Pool) -> Self {
         let mut tickets = Self::default();
         tickets.clients.account = pool.account_of(Consumer::BlockedCommands);
         tickets
     }
 
-    /// A member says something about tickets.
+    /// Handles a message about blocked commands from member `from`.
     pub(crate) fn hear(&mut self, on: &mut Local, from: NodeId, message: TicketMessage) {
         match message {
             TicketMessage::Ask => self.call_for_tickets(on, from),
@@ -95,8 +95,8 @@ impl Tickets {
         }
     }
 
-    /// Takes the results of an applied entry: its attempts, and the new tickets with the places of
-    /// their commands.
+    /// Handles an applied entry: the results of its retries of blocked commands, and its newly
+    /// blocked commands, each with its ticket and its byte range in the entry.
     pub(crate) fn entry_applied(
         &mut self,
         on: &mut Local,

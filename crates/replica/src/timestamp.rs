@@ -25,17 +25,17 @@ const SLEW_PERCENT: u64 = 10;
 const TRUSTED_PERCENT: u64 = 900;
 /// After a larger jump between two readings, a wall clock must earn trust again.
 const STEADY_MS: u64 = 1_000;
-/// An older reading does not count as current.
+/// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
 
 /// The evidence that the wall clock is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Witness {
-    /// A majority of several machines.
+    /// A majority of several nodes agrees with this wall clock.
     Majority,
-    /// There is no other machine.
+    /// There is no other node to compare with.
     Nobody,
-    /// Another machine disagrees with this wall clock, and nobody knows which is right.
+    /// Another node disagrees with this wall clock, and it is unknown which is right.
     Contradiction,
 }
 
@@ -55,17 +55,18 @@ impl Witness {
 struct WallReading {
     wall_ms: u64,
     at: Mono,
-    /// Since when it has gone steadily.
+    /// The time since which the wall clock has run without a jump.
     steady_since: Mono,
     is_trusted: bool,
 }
 
-/// Microseconds are kept inside, so that many small steps do not lose their fractions.
+/// The leader's clock for timestamps. It counts microseconds, so that rounding errors do not add
+/// up.
 #[derive(Debug, Default)]
 pub(crate) struct TimestampClock {
     last_us: u64,
     read_at: Mono,
-    /// The wall clock when it was last found near those of a majority.
+    /// The last wall clock reading that was close to the majority's clocks.
     near: Option<WallReading>,
 }
 
@@ -99,7 +100,7 @@ impl TimestampClock {
         }
     }
 
-    /// The time for an entry or a read.
+    /// Advances the clock, and returns the timestamp for an entry or a read.
     pub(crate) fn now_ms(&mut self, clock: &dyn Clock) -> u64 {
         let now = clock.boottime();
         if let Some(now_us) = self.at(now, clock) {
@@ -108,7 +109,7 @@ impl TimestampClock {
         self.last_us / 1000
     }
 
-    /// By how much the wall clock is ahead of this one; negative: behind it.
+    /// The milliseconds by which the wall clock is ahead of this clock. Negative if it is behind.
     pub(crate) fn wall_ahead_ms(&self, clock: &dyn Clock) -> i64 {
         let now_us = self.at(clock.boottime(), clock).unwrap_or(self.last_us);
         clock.wall_ms().cast_signed().saturating_sub((now_us / 1000).cast_signed())

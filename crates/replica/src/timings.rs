@@ -7,6 +7,6 @@ use quorate_api::Histogram;
 pub struct Timings {
     /// From proposing or forwarding this node's writes until they are applied here.
     pub commit: Histogram,
-    /// The loop's part of applying.
+    /// The time that the event loop spends applying an entry.
     pub apply: Histogram,
 }

@@ -9,15 +9,15 @@ use quorate_keyspace::{Budget, Spent};
 use crate::entry::LONG_ARGS;
 use crate::local::Local;
 
-/// The budget of a turn. `excess` allows a few milliseconds of work that is out of proportion to
-/// the size of the requests, and `records` allows somewhat more work in total.
+/// The budget of an event loop iteration. `excess` allows a few milliseconds of work that is out of
+/// proportion to the request sizes, and `records` allows somewhat more work in total.
 const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 
-/// The most that a turn can have spent when it ends: its own budget plus that of one entry or
-/// trial, each overdrawn by the copy of one value, plus the budget of pub/sub.
+/// The most work that an iteration can do: its own budget and that of one entry or trial, each
+/// exceeded by one copied value, plus the Pub/Sub budget.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
-/// Checking, encoding or bounding so many arguments takes as long as reading a record.
+/// Checking, encoding or bounding this many arguments takes as long as reading a record.
 const ARGS_PER_RECORD: usize = 4;
 
 impl Local {
@@ -31,20 +31,20 @@ impl Local {
         }
     }
 
-    /// The work of this turn so far, and of what connections have handed in before it.
+    /// The work of this iteration so far, including the commands submitted before it.
     pub(crate) fn spent_in_turn(&self) -> Spent {
         let mut spent = self.spent_before_swap;
         spent += self.machine.keyspace().spent();
         spent
     }
 
-    /// True when the node should look at its sockets and timers before it goes on.
+    /// True if this iteration's budget is spent, so the node should poll sockets and timers.
     pub fn is_turn_spent(&self) -> bool {
         let spent = self.spent_in_turn();
         spent.excess > TURN.excess || spent.records > TURN.records
     }
 
-    /// The budget of the next reads on the loop.
+    /// The work budget for the next reads on the event loop.
     pub(crate) fn read_budget(&self) -> Budget {
         if self.spent_in_turn().excess > TURN.excess {
             Budget::least()
@@ -53,8 +53,8 @@ impl Local {
         }
     }
 
-    /// Moves the machine's count of work into the turn's total. Call this before the machine is
-    /// replaced, or its count would be missing from the turn.
+    /// Moves the state machine's work count into the iteration's total. Call this before the state
+    /// machine is replaced, or its count would be lost.
     pub(crate) fn note_spent(&mut self) {
         self.spent_before_swap += self.machine.keyspace_mut().take_spent();
     }

@@ -16,7 +16,8 @@ use crate::replica::Replica;
 use crate::write::timeouts::unsent_error;
 
 impl Replica {
-    /// On each tick: retries and deadlines of commands.
+    /// On each tick: advances Raft's timers, retries or expires commands, and updates memory
+    /// limits.
     pub fn tick_commands(&mut self) -> Result<(), Stop> {
         let Self { local: on, writes, .. } = self;
         if let Some(group) = &mut on.group {
@@ -33,8 +34,8 @@ impl Replica {
         let ran = self.scripts.on_tick(on, writes);
         writes.refuse_if_busy(on, ran);
         self.staging.on_tick(on, writes);
-        // Otherwise the waiting writes would time out one window at a time, or wait behind the
-        // writes of workers, which outlast an outage.
+        // Fail the writes that await admission too. Otherwise they would time out one window at a
+        // time, or wait behind the writes of queue consumers, which outlast an outage.
         let has_expired = writes.expire(on, self.scripts.is_trying());
         if !self.admission.is_idle() && (has_expired || on.unserved_for() > on.settings.patience) {
             self.admission.refuse_all(&unsent_error(on));
@@ -66,7 +67,7 @@ impl Replica {
         Ok(self.cleanup.on_tick(on)?)
     }
 
-    /// On each tick: upkeep of the state, the snapshots and the log.
+    /// On each tick: maintains the state, the snapshots and the log.
     pub fn tick_state(&mut self) -> Result<(), Stop> {
         let on = &mut self.local;
         self.sender.on_tick(on);
@@ -80,7 +81,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Role, term or leader have changed.
+    /// Handles a change of the Raft role, term or leader.
     pub(crate) fn role_changed(&mut self) {
         let Some(group) = &self.local.group else { return };
         let (role, term, leader) = (group.role(), group.term(), group.leader());
@@ -96,7 +97,7 @@ impl Replica {
         self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
         if role != GroupRole::Leader {
-            // The forwarded batches of a trial go back to their members with the others.
+            // End the trial first, so that its forwarded batches are returned with the others.
             self.give_up_trial();
             self.writes.give_back_inbound(&mut self.local);
             self.tickets.stop_leading(&mut self.local);
@@ -118,12 +119,12 @@ impl Replica {
         self.writes.heard_at.get(&self.leader()?).copied()
     }
 
-    /// The time by which entries get their timestamps. Only a leader's is current.
+    /// The time that entries get as their timestamp. On a follower, the last applied timestamp.
     pub fn timestamp_ms(&mut self) -> u64 {
         self.local.now_ms()
     }
 
-    /// A Raft message from a member.
+    /// Passes a Raft message from member `from` to this group.
     pub fn raft_frame(&mut self, from: NodeId, payload: Bytes) {
         let now = self.now();
         let mut reader = Reader::new(payload);
@@ -135,7 +136,7 @@ impl Replica {
         }
     }
 
-    /// A link to a member is down.
+    /// Handles the loss of a link to member `node`.
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
         let on = &mut self.local;
         if link == LinkKind::Bulk {
@@ -152,7 +153,7 @@ impl Replica {
         }
     }
 
-    /// A message from the same group on another member.
+    /// Handles a non-Raft message from this group's replica on member `from`.
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
         let Self { local: on, writes, reads, .. } = self;
         if on.is_leading() && frame.is_for_clients() {
@@ -222,8 +223,8 @@ impl Replica {
         }
     }
 
-    /// A member has a read that waits for `timestamp_ms`. That time is committed only when the
-    /// leader's own clock has reached it.
+    /// Handles a member's request to commit `timestamp_ms` for a waiting read. The request is
+    /// ignored until the leader's own clock has reached that time.
     fn timestamp_request(&mut self, from: NodeId, timestamp_ms: u64) {
         if !self.is_leading() || timestamp_ms > self.local.now_ms() {
             return;
@@ -232,7 +233,7 @@ impl Replica {
             self.local.timestamp_wanted_ms = self.local.timestamp_wanted_ms.max(timestamp_ms);
         }
         if let Some(group) = &self.local.group {
-            // The entry with the timestamp is the next one, or is on its way already.
+            // The entry with the timestamp is the next entry, or has already been proposed.
             self.local.links.owe_commit(from, group.last().0.next());
         }
     }

@@ -22,20 +22,20 @@ use crate::session::{Pipeline, Waiter};
 /// How long a change waits for reachable members to confirm that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
-/// The user and rights with which a command is logged.
+/// The user ID and the conditions (ACL version and scope) that are logged with a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     pub(crate) conditions: Conditions,
-    /// The user: 0 for `default`, and for users without a record.
+    /// The hash of the user name, or 0 for `default` and for users without a record.
     pub(crate) user: u64,
 }
 
 impl Mark {
-    /// The mark for the commands of this pipeline.
+    /// Returns the user ID and conditions for the pipeline's next command.
     pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
         let (users, conditions) = (keyspace.users(), pipeline.conditions());
         match conditions.acl_version {
-            // While `default` has no record, its commands need no mark.
+            // While `default` has no record, its commands need no explicit ACL version.
             AclVersion::TRUSTED if !users.has_default() => {
                 let acl_version = AclVersion::IMPLIED;
                 Self { conditions: Conditions { acl_version, ..conditions }, user: 0 }
@@ -53,7 +53,7 @@ impl Mark {
     }
 }
 
-/// A change that this node's client has made, and not all members have applied.
+/// An ACL change by a client of this node, whose reply waits until the other members apply it.
 #[derive(Debug)]
 struct Spreading {
     waiter: Waiter,
@@ -63,19 +63,19 @@ struct Spreading {
     until: Mono,
 }
 
-/// Changes of users that are on their way to all members.
+/// Tracks ACL changes until all members have applied them.
 #[derive(Debug, Default)]
 pub(crate) struct UserChanges {
-    /// For this node's front-ends.
+    /// The applied users, published for this node's front-ends.
     pub(crate) roster: Rc<Roster>,
     spreading: Vec<Spreading>,
-    /// Members that want to hear when this node has applied an entry.
+    /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
 }
 
 impl UserChanges {
-    /// Delays the answers to changes of users until all reachable members have applied them.
-    /// `None`: the entry has changed no user.
+    /// Delays the replies to ACL changes until all reachable members have applied them. `changes`
+    /// is `None` if the entry changed no user.
     pub(crate) fn spread(
         &mut self,
         on: &mut Local,
@@ -83,7 +83,7 @@ impl UserChanges {
         changes: Option<Vec<(Waiter, Reply)>>,
     ) {
         let Some(changes) = changes else { return };
-        // The others must hear of the commit at once, because the change waits for them.
+        // Announce the commit immediately, because the reply waits for the other members.
         on.tell_commit_to_all(index);
         if changes.is_empty() {
             return;
@@ -101,29 +101,30 @@ impl UserChanges {
         }));
     }
 
-    /// A member wants to hear when this node has applied the entry at `index`.
+    /// Records that `from` awaits confirmation that this node has applied the entry at `index`.
     pub(crate) fn asked(&mut self, from: NodeId, index: Index) {
-        // A member repeats its question for as long as this node is behind.
+        // A member repeats its request for as long as this node is behind.
         if !self.asked.contains(&(from, index)) {
             self.asked.push((from, index));
         }
     }
 
-    /// A member has applied the entry at `index`.
+    /// Records that member `from` has applied the entry at `index`.
     pub(crate) fn had(&mut self, from: NodeId, index: Index) {
         for change in self.spreading.iter_mut().filter(|change| change.index <= index) {
             change.missing.remove(&from);
         }
     }
 
-    /// Publishes the applied users to the connections, and then answers those who wait for that.
+    /// Publishes the applied users to the connections, and then sends the confirmations and client
+    /// replies that are due. Returns true if a client got a reply.
     pub(crate) fn advance(&mut self, on: &mut Local) -> bool {
         self.roster.follow(on.keyspace().users());
         if self.asked.is_empty() && self.spreading.is_empty() {
             return false;
         }
-        // The answer of a split's learner also says that it could fork now. Only the last question
-        // still matters then.
+        // A split learner's confirmation also means that it is ready to fork, so delay it until
+        // then. Only the latest request needs a confirmation.
         if on.is_forking() && on.misses_learners() {
             self.asked.drain(..self.asked.len().saturating_sub(1));
             return false;
@@ -132,7 +133,7 @@ impl UserChanges {
         for (node, index) in
             self.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
         {
-            // The other side also notices if the link is down.
+            // Ignore a failure: the requester also notices that the link is down.
             on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
         let is_done = |change: &mut Spreading| change.missing.is_empty() || now >= change.until;
@@ -153,14 +154,14 @@ impl UserChanges {
         any
     }
 
-    /// This node has stopped. The changes are applied, so their clients get their replies.
+    /// Sends the delayed replies when this node stops. The changes are applied, so they succeed.
     pub(crate) fn end(&mut self, on: &mut Local) {
         for Spreading { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
             on.answer(waiter, Ok(reply));
         }
     }
 
-    /// Nobody waits for a member that can't be reached.
+    /// Stops waiting for a member that has become unreachable, and drops its requests.
     pub(crate) fn member_lost(&mut self, node: NodeId) {
         self.asked.retain(|(asker, _)| *asker != node);
         for change in &mut self.spreading {
