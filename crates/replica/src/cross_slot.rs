@@ -33,10 +33,10 @@ const HASHED_BYTES: usize = 256;
 
 /// A replica's statistics on cross-slot requests. Worker threads share them through clones.
 #[derive(Clone, Debug)]
-pub(crate) struct CrossSlots(Arc<Found>);
+pub(crate) struct CrossSlots(Arc<Tally>);
 
 #[derive(Debug)]
-struct Found {
+struct Tally {
     seen: [AtomicU32; 2 * KINDS],
     /// The estimated number of cross-slot requests since this node started.
     count: AtomicU64,
@@ -46,7 +46,7 @@ struct Found {
 impl Default for CrossSlots {
     fn default() -> Self {
         let seen = [const { AtomicU32::new(0) }; 2 * KINDS];
-        Self(Arc::new(Found { seen, count: AtomicU64::new(0), history: Mutex::default() }))
+        Self(Arc::new(Tally { seen, count: AtomicU64::new(0), history: Mutex::default() }))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::apply::long_entries::Returned;
 use crate::propose::trial::Made;
 use crate::read::deferred::Answered;
 use crate::read::overtaking::WriteSet;
-use crate::scrub::Walk;
+use crate::scrub::HashPass;
 use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::landing::NotTaken;
 use crate::snapshots::source::{ReadPiece, Unreadable};
@@ -85,7 +85,7 @@ pub(crate) enum Job {
     /// The plan for the staged object with this id.
     Planned(u64, Result<Planned, EngineError>),
     /// The scrub has hashed another chunk of the state. The flag is true if more remains.
-    ContentScrubbed(Box<Walk>, Result<bool, EngineError>),
+    ContentScrubbed(Box<HashPass>, Result<bool, EngineError>),
     /// The scrub has reread these log entries.
     LogScrubbed(Result<Vec<LogEntry>, LogError>),
 }

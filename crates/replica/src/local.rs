@@ -73,7 +73,7 @@ pub struct Local {
     /// The keyspace counters at the fork. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
     /// Bookkeeping for the removal of members.
-    pub(crate) leavers: Leavers,
+    pub(crate) leavers: Removals,
     /// The smallest memory limit of all members; with shards, this replica's share of it.
     pub(crate) memory_limit: u64,
     /// The number of bytes by which the data may exceed the limit in [`Level`].
@@ -108,7 +108,7 @@ pub struct Local {
 
 /// Bookkeeping for the removal of members.
 #[derive(Debug, Default)]
-pub(crate) struct Leavers {
+pub(crate) struct Removals {
     /// Removed members may know of commits up to this index.
     pub(crate) others_know: Index,
     /// True if a removed member may have missed the entry that confirms its removal, for example

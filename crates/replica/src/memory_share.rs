@@ -28,7 +28,7 @@ use self::sampling::Sampling;
 pub(crate) use self::versioned::KeyKinds;
 use crate::line::Line;
 use crate::local::reserve;
-use crate::scale::{SharedLoad, SharedScale};
+use crate::scale::{SharedLoad, SharedSum};
 use crate::snapshots::disk_share::Measured;
 
 /// Two snapshots and a minimal log need twice the data size, plus the data size divided by this.
@@ -63,15 +63,15 @@ pub(crate) enum Standing {
 #[derive(Clone, Debug, Default)]
 pub struct Neighbours {
     /// The number of shard replicas, counted from before they open their directories until dropped.
-    shards: SharedScale,
+    shards: SharedSum,
     /// The total data size, which counts against the memory limit.
-    data: SharedScale,
+    data: SharedSum,
     /// With eviction: the share of the memory limit that each replica claims.
     claims: Claims,
     /// The memory of the engines.
-    memory: SharedScale,
+    memory: SharedSum,
     /// The total size of the logs, snapshots and engine files.
-    files: SharedScale,
+    files: SharedSum,
     /// The queue of commands that wait to be staged, because a node stages one at a time.
     pub(crate) staged: Line,
 }

@@ -37,7 +37,7 @@ use crate::jobs::Jobs;
 use crate::lanes::Lanes;
 use crate::links::Links;
 use crate::listeners::Listeners;
-use crate::local::{Leavers, Local};
+use crate::local::{Local, Removals};
 use crate::memory_share::KeyKinds;
 use crate::propose::draft::Draft;
 use crate::propose::free_space::DataLimit;
@@ -181,7 +181,7 @@ impl Replica {
             forks_into: None,
             knows_clocks: false,
             counted_for_parent: quorate_keyspace::Counters::default(),
-            leavers: Leavers::default(),
+            leavers: Removals::default(),
             memory_limit: 0,
             memory_reserve: 0,
             views_bytes_max: 0,

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The sum of all [`SharedLoad`]s. Clones share it across threads.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SharedScale(Arc<AtomicU64>);
+pub(crate) struct SharedSum(Arc<AtomicU64>);
 
-impl SharedScale {
+impl SharedSum {
     pub(crate) fn bytes(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -22,7 +22,7 @@ impl SharedScale {
 /// One contribution to a shared byte count.
 #[derive(Debug)]
 pub struct SharedLoad {
-    scale: SharedScale,
+    scale: SharedSum,
     bytes: u64,
 }
 
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_load_counts_in_its_present_size_until_it_is_dropped() {
-        let scale = SharedScale::default();
+        let scale = SharedSum::default();
         let (mut one, other) = (scale.put(10), scale.put(5));
         one.set(3);
         assert_eq!((scale.bytes(), one.others(), other.others()), (8, 5, 3));

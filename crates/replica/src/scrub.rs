@@ -35,14 +35,14 @@ const TOLD: Duration = Duration::from_secs(3600);
 const STEP_BYTES: usize = 1024 * 1024;
 
 /// An incremental pass that hashes all records in a keyspace view.
-pub(crate) struct Walk {
+pub(crate) struct HashPass {
     index: Index,
     export: Export,
     hash: Xxh3Default,
     piece: Vec<u8>,
 }
 
-impl Walk {
+impl HashPass {
     /// Hashes the next chunk. Returns true if more remains.
     fn step(&mut self) -> Result<bool, EngineError> {
         self.piece.clear();
@@ -58,14 +58,14 @@ enum Stage {
     #[default]
     Idle,
     /// Hashing the records. `None` while a worker thread runs a step.
-    Content(Option<Box<Walk>>),
+    Content(Option<Box<HashPass>>),
     /// Rereading the log from `next` up to, but excluding, `end`.
     Log { next: Index, end: Index, reading: bool },
 }
 
 /// The result of a scrub.
 #[derive(Clone, Copy, Debug)]
-struct Finding {
+struct ScrubHash {
     index: Index,
     hash: u64,
     at: Mono,
@@ -75,7 +75,7 @@ struct Finding {
 #[derive(Default)]
 pub(crate) struct Scrub {
     stage: Stage,
-    finding: Option<Finding>,
+    finding: Option<ScrubHash>,
     /// The corruption that was found. The node stops once all other voters are reachable.
     damage: Option<String>,
     pub(crate) done: u64,
@@ -110,7 +110,7 @@ impl Scrub {
         {
             return;
         }
-        self.stage = Stage::Content(Some(Box::new(Walk {
+        self.stage = Stage::Content(Some(Box::new(HashPass {
             index: on.applied(),
             export: Export::new(keyspace.view()),
             hash: Xxh3Default::new(),
@@ -171,14 +171,14 @@ impl Scrub {
     pub(crate) fn content_scrubbed(
         &mut self,
         on: &Local,
-        walk: Box<Walk>,
+        walk: Box<HashPass>,
         more: Result<bool, EngineError>,
     ) {
         match more {
             Ok(true) => self.stage = Stage::Content(Some(walk)),
             Ok(false) => {
                 let hash = walk.hash.digest();
-                let finding = Finding { index: walk.index, hash, at: on.now() };
+                let finding = ScrubHash { index: walk.index, hash, at: on.now() };
                 self.finding = Some(finding);
                 self.stage = Stage::Log { next: Index(1), end: walk.index.next(), reading: false };
                 self.tell_finding(on);
@@ -241,7 +241,7 @@ impl Scrub {
 
     /// Sends the last scrub hash to the other members, unless it is too old to be needed.
     pub(crate) fn tell_finding(&self, on: &Local) {
-        let Some(Finding { index, hash, at }) = self.finding else { return };
+        let Some(ScrubHash { index, hash, at }) = self.finding else { return };
         let Some(group) = &on.group else { return };
         if on.now().since(at) > TOLD {
             return;

@@ -55,7 +55,7 @@ impl Mark {
 
 /// An ACL change by a client of this node, whose reply waits until the other members apply it.
 #[derive(Debug)]
-struct Spreading {
+struct AclChange {
     waiter: Waiter,
     reply: Reply,
     index: Index,
@@ -68,7 +68,7 @@ struct Spreading {
 pub(crate) struct UserChanges {
     /// The applied users, published for this node's front-ends.
     pub(crate) roster: Rc<Roster>,
-    spreading: Vec<Spreading>,
+    spreading: Vec<AclChange>,
     /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
 }
@@ -92,7 +92,7 @@ impl UserChanges {
         let others = on.others().filter(|node| on.is_reachable(*node));
         let missing: BTreeSet<_> =
             others.filter(|node| on.send_frame(*node, LinkKind::Control, &ask)).collect();
-        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| Spreading {
+        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| AclChange {
             waiter,
             reply,
             index,
@@ -136,10 +136,10 @@ impl UserChanges {
             // Ignore a failure: the requester also notices that the link is down.
             on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
-        let is_done = |change: &mut Spreading| change.missing.is_empty() || now >= change.until;
+        let is_done = |change: &mut AclChange| change.missing.is_empty() || now >= change.until;
         let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
-        for Spreading { waiter, reply, missing, .. } in done {
+        for AclChange { waiter, reply, missing, .. } in done {
             if !missing.is_empty() {
                 let members =
                     Vec::from_iter(missing.iter().map(|node| on.name_of(*node))).join(", ");
@@ -156,7 +156,7 @@ impl UserChanges {
 
     /// Sends the delayed replies when this node stops. The changes are applied, so they succeed.
     pub(crate) fn end(&mut self, on: &mut Local) {
-        for Spreading { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
+        for AclChange { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
             on.answer(waiter, Ok(reply));
         }
     }
