@@ -54,7 +54,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Returns the user that has the permissions `acl_version`.
+    /// Returns the user whose permissions `acl_version` identifies.
     pub(crate) fn user(&mut self, on: &Local, acl_version: AclVersion) -> Rc<User> {
         let known = on.keyspace().users().of_acl_version(acl_version);
         let name = known.map_or(Bytes::from_static(DEFAULT_USER), |known| known.name.clone());

@@ -31,11 +31,11 @@ use crate::local::Local;
 use crate::observer::{Applied, Observer};
 use crate::replica::Replica;
 
-/// Steps of freeing memory between two looks at the clock.
+/// How many steps of freeing memory run between two reads of the clock.
 const MAINTAIN_STEPS: usize = 64;
 
 impl Replica {
-    /// A write of the log has ended. It may have had entries and votes of this group.
+    /// Passes a completed log write to Raft. The write may contain this group's entries and votes.
     pub fn log_done(&mut self, done: &Done) -> Result<(), Stop> {
         let taken =
             self.local.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
@@ -112,7 +112,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies one step of the entries that need not wait any more. True if there were any.
+    /// Applies a limited amount of the queued entries that are ready. Returns whether it applied
+    /// any.
     pub fn apply_queued(&mut self) -> Result<bool, Stop> {
         if self.apply_queue.is_empty() {
             return Ok(false);
@@ -130,7 +131,8 @@ impl Replica {
         Ok(any)
     }
 
-    /// Applies the entry whose turn it is: here, or on the lane if it is [long](long_entries).
+    /// Applies the next entry on the event loop, or on a worker thread if it is
+    /// [long](long_entries).
     fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
         debug_assert!(
             !self.local.effects.are_pausing(),
@@ -147,7 +149,8 @@ impl Replica {
                 self.judge_slots_of_entry(bytes);
             }
             if !is_long && cost != EntryCost::Short && !planted::is(Planted::NoBudget) {
-                // No client may hear of an entry that is rolled back: its answers would come twice.
+                // Buffer the replies, because clients would receive them twice if the entry is
+                // rolled back.
                 let mut answers = std::mem::take(&mut self.apply_queue.answers);
                 let mut note = |owner, told| answers.push((owner, told));
                 let tried = self.local.machine.try_parts((&entry, bytes), &placed, &mut note);
@@ -170,11 +173,11 @@ impl Replica {
         self.apply_by(&entry, |machine, answers| machine.apply(&entry, &placed, answers))
     }
 
-    /// Takes the machine back from the lane, and delivers the answers of the long entry.
+    /// Takes the state machine back from the worker thread, and delivers the long entry's replies.
     pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
         let Returned { mut machine, entry, answers, applied } = returned;
         if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
-            // Freeing a large state takes long: not on this thread.
+            // Freeing a large state is slow, so drop it on a worker thread.
             self.local.lanes.long_entries.submit(Box::new(move || drop(machine)));
             return Ok(());
         }
@@ -194,7 +197,7 @@ impl Replica {
         self.apply_queued().map(drop)
     }
 
-    /// Takes in the engine's background work that has ended, and starts more.
+    /// Collects the results of the engine's finished background jobs, and starts new jobs.
     pub(crate) fn engine_worked(&mut self) -> Result<(), Stop> {
         self.local.machine.background().map_or(Ok(()), Background::settle)?;
         self.durability.engine_worked(&mut self.local)?;
@@ -203,7 +206,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies `entry` through `by`, delivers its answers, and updates the other parts.
+    /// Applies `entry` by calling `by`, delivers the replies, and notifies the other components.
     fn apply_by(
         &mut self,
         entry: &Committed,
@@ -281,7 +284,8 @@ impl Replica {
         self.hand_back(entry, before, !was_leading && self.is_leading())
     }
 
-    /// Only a change of members has a state `before`, and can change the catalog.
+    /// Reports an applied entry to the observer `to`. `before` is set only for a membership change,
+    /// the only kind of entry that can change the catalog.
     #[inline(never)]
     fn show_applied(&self, to: &dyn Observer, entry: &Committed, before: Option<&ClusterState>) {
         let Local { node, machine, .. } = &self.local;
@@ -292,8 +296,9 @@ impl Replica {
         to.applied(*node, applied, machine.keyspace());
     }
 
-    /// After each entry and each snapshot: tells the neighbours the new size, and hands the changes
-    /// to the blocked clients and then to the node. For `authors`, see [`Changed::authors`].
+    /// Runs after each entry and snapshot. Reports the data size to the process's other replicas,
+    /// and passes the key changes to blocked clients and then to the node. For `authors`, see
+    /// [`Changed::authors`].
     fn spread_changes(&mut self, authors: Vec<(Range<u64>, u64)>) {
         self.local.tell_neighbours();
         let mut changes = self.local.machine.keyspace_mut().take_changes();
@@ -338,7 +343,7 @@ impl Replica {
         }
     }
 
-    /// Hands an entry back to the node, if the node needs it.
+    /// Pauses applying and reports the applied entry to the node, if the node must react to it.
     fn hand_back(
         &mut self,
         entry: &Committed,
@@ -362,7 +367,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Raft has accepted the snapshot: switches to its state, at once and whole.
+    /// Atomically replaces the state with the snapshot that Raft has accepted.
     fn install(&mut self, mark: &SnapshotMark) -> Result<(), Stop> {
         let mut machine = Machine::of(self.receiver.take_accepted(&self.local, mark)?)
             .map_err(|error| Stop(format!("the snapshot's state can't be used: {error}")))?;
@@ -377,7 +382,7 @@ impl Replica {
             observer.has_catalog(self.local.node, machine.catalog(), machine.configuration());
             observer.stood(self.local.node, self.keyspace());
         }
-        // Freeing a large state takes long: not on this thread.
+        // Freeing a large state is slow, so drop it on a worker thread.
         self.local.lanes.snapshot_make.submit(Box::new(move || drop(old)));
         // The waiting entries are part of the new state, and the log starts anew after it.
         self.apply_queue = ApplyQueue::new(self.local.settings.share);
@@ -393,7 +398,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Takes up the leader's duties, once the first entry of this node's own term is applied.
+    /// Starts acting as leader, once the first entry of this node's own term is applied.
     pub fn begin_to_lead(&mut self) {
         self.local.dispel_doubts();
         let highest_ms = self.keyspace().timestamp_ms();
@@ -401,7 +406,7 @@ impl Replica {
         self.tickets.call_for_all_tickets(&mut self.local);
     }
 
-    /// Continues commands that waited for earlier ones of their session, or for admission.
+    /// Resumes commands that were waiting for admission or for earlier commands of their session.
     pub fn release_held(&mut self) -> bool {
         let released = std::mem::take(&mut self.local.released);
         let mut any = false;

@@ -15,8 +15,8 @@
 //! 9  scope        first u16 LE | last u16 LE                   (what the part behind it needs)
 //! ```
 //!
-//! Numbers without a width are varints, and byte strings carry their length. A command is encoded
-//! once, from the connection's buffer. The same bytes are logged, sent and applied.
+//! Numbers without a width are varints, and byte strings are prefixed with their length. A command
+//! is encoded once, from the connection's buffer. The same bytes are logged, sent and applied.
 
 mod conditions;
 mod cost;
@@ -39,15 +39,15 @@ use quorate_keyspace::{Upcoming, reply_codec};
 pub(crate) use conditions::Conditions;
 pub(crate) use cost::{EntryCost, LONG_ARGS, Work, cost, is_long, mark};
 
-/// The format of entries.
+/// The version of the entry encoding, stored in an entry's first byte.
 const FORMAT: u8 = 1;
-/// Bytes in front of the first part.
+/// The size of the header that precedes an entry's first part.
 pub(crate) const HEADER_BYTES: usize = 17;
 
-/// The fewest commands that are worth a hint to the keyspace. Fewer get one only if their arguments
-/// could name as many keys.
+/// The minimum number of upcoming commands that justifies a prefetch hint to the keyspace. Fewer
+/// commands get a hint only if their arguments could name as many keys.
 const AHEAD_MIN: usize = 3;
-/// The most parts that are read ahead. Some parts have no keys, and a batch may have many of those.
+/// The maximum number of parts to decode ahead. A batch may contain many parts without keys.
 const AHEAD_MAX: usize = 2 * EXPECTED_MAX;
 
 const COMMAND: u8 = 1;
@@ -69,14 +69,14 @@ pub struct EntryError {
     what: &'static str,
 }
 
-/// Appends a command.
+/// Encodes `call` as a command part, and appends it to `out`.
 pub(crate) fn put_command(out: &mut Vec<u8>, call: &Call<'_>) {
     out.push(COMMAND);
     put_call(out, call.db, call.spec, call.args);
 }
 
-/// Appends a script's reply, encoded by [`quorate_keyspace::reply_codec`], and its `count` writes
-/// in `calls`, each from [`put_call`] or [`put_words`].
+/// Appends the result of a script: its `reply`, encoded by [`quorate_keyspace::reply_codec`], and
+/// its `count` write commands in `calls`, each encoded by [`put_call`] or [`put_words`].
 pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[u8]) {
     out.reserve(reply.len() + calls.len() + 16);
     out.push(TRIED);
@@ -85,8 +85,8 @@ pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[
     out.extend_from_slice(calls);
 }
 
-/// Appends another attempt at the command that waits under `ticket`; `part` is what [`put_command`]
-/// made of it.
+/// Appends a retry (*attempt*) of the blocked command that `ticket` identifies. `part` is that
+/// command as encoded by [`put_command`].
 pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
     let (conditions, part) = part.split_at(Conditions::length_in(part));
     out.extend_from_slice(conditions);
@@ -95,7 +95,7 @@ pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
     out.extend_from_slice(part.get(1..).unwrap_or_default());
 }
 
-/// Appends an attempt that only ends the wait under `ticket`, with an `OOM` error of this text.
+/// Appends a part that fails the blocked command `ticket` with an `OOM` error containing `text`.
 pub(crate) fn put_refused_attempt(out: &mut Vec<u8>, ticket: u64, text: &str) {
     let spec = quorate_api::command::spec(CommandId::AttemptRefused);
     out.push(ATTEMPT);
@@ -103,8 +103,8 @@ pub(crate) fn put_refused_attempt(out: &mut Vec<u8>, ticket: u64, text: &str) {
     put_call(out, 0, spec, OwnedArgs::new([spec.name, text]).as_args());
 }
 
-/// Appends a command inside of a part, and puts the positions of its arguments into `spans`; false
-/// if `out` gets too long.
+/// Appends a command without a part tag, and stores the byte ranges of its arguments in `spans`.
+/// Returns false if an offset in `out` exceeds `u32::MAX`.
 pub(crate) fn put_words(
     out: &mut Vec<u8>,
     db: u8,
@@ -127,7 +127,7 @@ pub(crate) fn put_words(
     true
 }
 
-/// Appends a command inside of a part.
+/// Appends a command without a part tag, for use inside a part such as a transaction.
 pub(crate) fn put_call(out: &mut Vec<u8>, db: u8, spec: &'static Spec, args: Args<'_>) {
     let id = spec.asked_for(args).id;
     out.reserve(args.payload_bytes() + 8 + 5 * args.len());
@@ -155,7 +155,7 @@ pub(crate) fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     }
 }
 
-/// Appends the name (client, sequence, fingerprint) that makes the next part idempotent.
+/// Appends the idempotency key (client, sequence, fingerprint) of the next part.
 pub(crate) fn put_once(out: &mut Vec<u8>, client: &[u8], sequence: u64, fingerprint: u64) {
     out.push(ONCE);
     put_bytes(out, client);
@@ -163,7 +163,8 @@ pub(crate) fn put_once(out: &mut Vec<u8>, client: &[u8], sequence: u64, fingerpr
     out.extend_from_slice(&fingerprint.to_le_bytes());
 }
 
-/// Says that the next `parts` parts belong to `forward` of `node`.
+/// Appends a marker stating that the next `parts` requests are the batch that `node` forwarded
+/// under the number `forward`.
 pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: usize) {
     out.push(ORIGIN);
     put_varint(out, node.0);
@@ -176,7 +177,7 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
 pub(crate) struct CleanupBatch {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
-    /// The work on search indexes. Any work requires cluster format 5.
+    /// The limits for updating search indexes. Any such update requires cluster format 5.
     pub(crate) indexing: Indexing,
 }
 
@@ -191,13 +192,13 @@ pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupBatch) {
     }
 }
 
-/// An entry's header with space for the timestamp, which [`seal`] sets.
+/// Appends an entry header with placeholders for the timestamp and seed, which [`seal`] sets.
 pub(crate) fn put_header(out: &mut Vec<u8>) {
     out.push(FORMAT);
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
 }
 
-/// Sets timestamp and seed in an entry that begins with a header.
+/// Writes the timestamp and the random seed into the header of `entry`, preserving its cost mark.
 pub(crate) fn seal(entry: &mut [u8], timestamp_ms: u64, seed: u64) {
     let cost = cost(entry);
     if let Some(header) = entry.get_mut(1..HEADER_BYTES) {
@@ -213,23 +214,24 @@ pub(crate) fn seal(entry: &mut [u8], timestamp_ms: u64, seed: u64) {
 pub(crate) struct Command {
     pub(crate) db: u8,
     pub(crate) spec: &'static Spec,
-    /// Where its arguments' spans are in the spans of the part.
+    /// The index of the command's first argument in the decoder's list of spans.
     first: usize,
     count: usize,
 }
 
 impl Command {
-    /// True for a command that is not logged itself: a trial finds out what it writes.
+    /// Returns whether the leader must execute this command speculatively (in a *trial*) and log
+    /// the resulting writes instead of the command.
     pub(crate) fn is_tried(&self) -> bool {
         self.spec.flags.has(Flags::TRIED | Flags::SEEKS)
     }
 
-    /// True for one that runs a script.
+    /// Returns whether the command runs a script.
     pub(crate) fn is_script(&self) -> bool {
         self.spec.flags.has(Flags::TRIED)
     }
 
-    /// True for a command on keys with a possible number of arguments.
+    /// Returns whether the command is a read or a write with a valid number of arguments.
     fn fits(&self) -> bool {
         self.spec.arity_fits(self.count) && (self.spec.is_read() || self.spec.is_write())
     }
@@ -248,17 +250,17 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// True for a part that needs a trial before it is logged.
+    /// Returns whether the leader must execute the part speculatively before logging it.
     pub(crate) fn is_tried(&self) -> bool {
         self.asks_for(Command::is_tried)
     }
 
-    /// True for one that runs scripts.
+    /// Returns whether the part contains a command that runs a script.
     pub(crate) fn has_scripts(&self) -> bool {
         self.asks_for(Command::is_script)
     }
 
-    /// True for one that is refused when there is no free space.
+    /// Returns whether the part must be rejected when memory or disk space is exhausted.
     pub(crate) fn needs_free_space(&self) -> bool {
         self.commands().iter().any(|command| command.spec.needs_free_space())
     }
@@ -271,7 +273,7 @@ impl Part {
         }
     }
 
-    /// Its commands. Each takes a position in its entry.
+    /// Returns the part's commands. Each command occupies one position in the entry.
     pub(crate) fn commands(&self) -> &[Command] {
         match self {
             Self::Command(command) | Self::Attempt { command, .. } => std::slice::from_ref(command),
@@ -287,25 +289,26 @@ impl Part {
     }
 }
 
-/// Reads an entry's parts.
+/// A decoder that iterates over the parts of an entry.
 pub(crate) struct Parts<'a> {
     bytes: &'a [u8],
-    /// How far it has read.
+    /// The offset of the next byte to decode.
     at: usize,
-    /// The argument spans of the current part, and of those that were read ahead.
+    /// The byte ranges of the arguments of the current part and of the parts in `ahead`.
     spans: Vec<Span>,
-    /// Parts that were read ahead, each with its conditions and where it ends.
+    /// Parts that are decoded but not yet returned, each with its preconditions and end offset.
     ahead: VecDeque<(Part, Conditions, usize)>,
-    /// The error that ended the reading ahead.
+    /// A decoding error, which is returned once all parts in `ahead` have been returned.
     failed: Option<EntryError>,
     /// The end of the last part that was returned.
     given: usize,
-    /// Those of the current part.
+    /// The preconditions of the part that was returned last.
     conditions: Conditions,
 }
 
 impl<'a> Parts<'a> {
-    /// The header's timestamp and seed, and the parts after it. `spans` is reused memory.
+    /// Decodes the header, and returns the timestamp, the seed and a decoder for the parts. `spans`
+    /// is a buffer to reuse.
     pub(crate) fn of_entry(
         bytes: &'a [u8],
         spans: Vec<Span>,
@@ -319,13 +322,13 @@ impl<'a> Parts<'a> {
         Ok((timestamp_ms, seed, parts))
     }
 
-    /// Parts without a header, as they are forwarded.
+    /// Creates a decoder for parts that have no entry header, such as a forwarded batch.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
         let (ahead, conditions) = (VecDeque::new(), Conditions::NONE);
         Self { bytes, at: 0, spans, ahead, failed: None, given: 0, conditions }
     }
 
-    /// True when nothing is left to give out.
+    /// Returns whether all parts have been returned.
     fn is_at_end(&self) -> bool {
         self.given == self.bytes.len()
     }
@@ -340,12 +343,12 @@ impl<'a> Parts<'a> {
         self.bytes.get(start..self.given).unwrap_or_default()
     }
 
-    /// What must hold for the current part to take effect.
+    /// Returns the preconditions that must hold for the current part to take effect.
     pub(crate) fn conditions(&self) -> Conditions {
         self.conditions
     }
 
-    /// Gives the reused memory back.
+    /// Returns the span buffer, so that the caller can reuse it.
     pub(crate) fn into_spans(self) -> Vec<Span> {
         self.spans
     }
@@ -462,7 +465,7 @@ impl<'a> Parts<'a> {
         Ok(commands)
     }
 
-    /// The next part; its arguments are found with [`Parts::args`] until the next call.
+    /// Returns the next part. [`Parts::args`] can access its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         self.read_ahead();
         match self.ahead.pop_front() {
@@ -512,8 +515,8 @@ impl<'a> Parts<'a> {
         Ok((part, conditions))
     }
 
-    /// Reads ahead until the parts have [`EXPECTED_MAX`] commands, unless parts from the last call
-    /// are left. True if it has read enough to be worth a hint to the keyspace.
+    /// Decodes parts until they contain [`EXPECTED_MAX`] commands, unless decoded parts are still
+    /// pending. Returns whether it decoded enough to justify a prefetch hint to the keyspace.
     pub(crate) fn read_ahead(&mut self) -> bool {
         if !self.ahead.is_empty() || self.failed.is_some() || self.at == self.bytes.len() {
             return false;
@@ -536,7 +539,7 @@ impl<'a> Parts<'a> {
         commands >= AHEAD_MIN || self.spans.len() > AHEAD_MIN
     }
 
-    /// The commands that were read ahead.
+    /// Iterates over the commands that are decoded but not yet returned.
     pub(crate) fn upcoming(&self) -> impl Iterator<Item = Upcoming<'_>> {
         let commands = self.ahead.iter().flat_map(|(part, ..)| part.commands());
         commands.map(|command| (command.db, command.spec, self.args(command)))
@@ -563,8 +566,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The requests in parts that are known to be well-formed. Each comes with its bytes, which include
-/// the parts that only name it.
+/// Iterates over the requests in `bytes`, which must be well-formed parts. Each request's bytes
+/// include any idempotency key or origin marker that precedes the request.
 pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
     let (mut parts, mut start) = (Parts::bare(bytes, Vec::new()), 0);
     std::iter::from_fn(move || {
@@ -582,7 +585,7 @@ pub(crate) fn commands_in(bytes: &[u8]) -> usize {
 }
 
 /// Checks a peer's parts before they enter the log, because an entry that can't be applied would
-/// stop every replica. Returns the number of answers, and the work.
+/// stop every replica. Returns the number of requests and their estimated work.
 pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut answers, mut work) = (0, Work { bytes: bytes.len(), ..Work::default() });

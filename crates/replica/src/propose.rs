@@ -2,9 +2,9 @@
 //! retries of blocked commands, housekeeping and evictions.
 //!
 //! An entry whose effects follow from its arguments is proposed immediately. Any other entry first
-//! gets a [`trial`] execution, which may end the entry before any of its parts. The remaining parts
-//! go into a later entry. An entry that pops for blocked clients remains a [`draft`] until those
-//! clients are confirmed.
+//! gets a speculative [`trial`] execution, which may cut the entry short. The remaining parts go
+//! into a later entry. An entry that pops for blocked clients remains a [`draft`] until those
+//! clients are confirmed to be still waiting.
 
 pub(crate) mod carried;
 pub(crate) mod draft;
@@ -83,8 +83,8 @@ impl Replica {
             return Ok(false);
         }
         let Some(group) = &self.local.group else { return Ok(false) };
-        // A trial must run on the state that its entry will find, so all earlier entries must be
-        // applied. Attempts for blocked clients go first.
+        // A trial execution needs the state that precedes its entry, so all earlier entries must be
+        // applied. Retries of blocked commands take priority over other writes.
         let is_applied = group.last().0 == self.applied();
         let has_trial = if has_attempts {
             self.tickets.queue.needs_trial
@@ -93,11 +93,11 @@ impl Replica {
         };
         let needs_state = has_trial || self.tickets.queue.has_left_clients;
         let waits = self.scripts.is_trying() || (needs_state && !is_applied);
-        // If the turn is spent, a long write waits for the next one, so that heartbeats leave
-        // before its entry is made.
+        // If this event loop iteration has used its budget, an expensive write waits for the next
+        // iteration, so that heartbeats are sent before its entry is built.
         let waits =
             waits || (self.is_turn_spent() && self.writes.next_work().cost == EntryCost::Long);
-        // Only one entry is written to the local disk at a time. Later writes become the next one.
+        // Only one entry is written to the local disk at a time. Later writes form the next entry.
         if waits
             || group.is_writing()
             || (has_writes && !has_attempts && !wanted && self.writes.gathers_on(&self.local, cx))
@@ -119,7 +119,7 @@ impl Replica {
         self.tickets.queue.gives_way && self.writes.has_any()
     }
 
-    /// Makes the next entry, or its trial. False if that has to wait.
+    /// Builds the next entry, or starts its trial execution. Returns false if the entry must wait.
     fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
         // Check again: the log may just have found its disk short of space, and a trial would
         // answer that with `OOM`.
@@ -136,7 +136,7 @@ impl Replica {
         let foresee = |with_writes| foresee((on, writes), waiting, space, &attempts, with_writes);
         let mut foreseen = foresee(true);
         let mut has_trial = foreseen.is_none() || writes.next_has_scripts();
-        // No write may overtake a client that can be served, nor make it wait for a trial.
+        // No write may overtake a blocked client that can be served, or delay it with a trial.
         let goes_alone =
             !attempts.is_empty() && (has_trial || queue.has_left_clients || queue.has_more());
         if goes_alone {
@@ -153,8 +153,8 @@ impl Replica {
             if waits {
                 return Ok(false);
             }
-            // Take at most one attempt. The trial finds the other clients itself, in the order in
-            // which they can be served.
+            // Retry at most one blocked command. The trial finds the other blocked clients itself,
+            // in the order in which they can be served.
             attempts = queue.take_ready(usize::from(goes_alone));
         }
         queue.gives_way = false;
@@ -199,7 +199,7 @@ impl Replica {
         self.submit_draft(taken, made, Source::Arguments { cleans })
     }
 
-    /// Begins the trial of what was taken. `has_clients`: it may serve blocked clients.
+    /// Starts the trial execution of `taken`. `has_clients` is true if it may unblock clients.
     fn try_out(
         &mut self,
         taken: Taken,
@@ -207,8 +207,8 @@ impl Replica {
         known: Option<Bounds>,
         has_clients: bool,
     ) -> Result<bool, Stop> {
-        // Mark the cost now: that of attempts depends on the state, and the trial can't add this
-        // mark later.
+        // Mark the entry's cost now, because the cost of retrying blocked commands depends on the
+        // state, and the trial can't add this mark later.
         let mut entry =
             taken.encode(if has_clients { EntryCost::ByState } else { EntryCost::Short });
         self.seal(&mut entry);
@@ -244,8 +244,8 @@ impl Replica {
         }
     }
 
-    /// Puts back what was certainly not proposed. If a script in it `is_killed`, the writes are
-    /// refused instead: that script would begin again, here or on the next leader.
+    /// Requeues batches that were certainly not proposed. If one of their scripts was killed,
+    /// rejects the writes instead, because the script would restart here or on the next leader.
     fn give_back(&mut self, taken: Taken, is_killed: bool) {
         self.tickets.queue.give_back(&taken.attempts);
         self.writes.give_back(taken);
@@ -254,9 +254,9 @@ impl Replica {
         }
     }
 
-    /// Runs before each entry, unless the policy is `noeviction`. `None`: the entry may be made.
-    /// Otherwise its writes have to wait, and the result tells whether another entry was proposed
-    /// instead.
+    /// Runs before each entry, unless the policy is `noeviction`. Returns `None` if the entry may
+    /// be built. Otherwise its writes must wait, and the result tells whether an entry for eviction
+    /// or housekeeping was proposed instead.
     fn evict_for_batch(&mut self) -> Option<bool> {
         let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
         let holds = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)?;
@@ -268,7 +268,8 @@ impl Replica {
         let group = self.local.group.as_mut()?;
         match group.accepts(0) {
             Err(ProposeError::Full) => None,
-            // Not during a trial, whose entry must get the next index.
+            // Never propose during a trial execution, because the trial's entry must get the next
+            // index.
             Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
                 let next = group.last().0.next();
                 let mut entry = self.eviction.entry_of_victims(&self.local, next);
@@ -291,7 +292,7 @@ impl Replica {
         entry::seal(entry, timestamp_ms, env.rng.next_u64());
     }
 
-    /// Proposes the sealed entry that was `made` of what was taken.
+    /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
     fn propose_taken(&mut self, taken: Taken, made: Made, source: Source) {
         assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
         let Made { entry: mut bytes, messages, bounds, .. } = made;
@@ -343,8 +344,8 @@ impl Replica {
                 };
                 answer_lost(on, [Lost { waiters, placed }], &Error::not_applied(reason));
                 refuse(on, inbound, why);
-                // A member applies a refusal to its whole batch, so any rest of that batch which
-                // still waits here must not run.
+                // A member applies a rejection to its whole batch, so any remainder of that batch
+                // that is still queued here must not execute.
                 refuse(on, writes.take_inbound(), why);
             }
         }

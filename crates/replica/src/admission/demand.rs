@@ -21,12 +21,12 @@ const HASHED_BYTES_MAX: usize = 240;
 /// The maximum number of scripts and commands whose execution time is remembered.
 const ESTIMATES_MAX: usize = 4096;
 
-/// What a write asks of the window. The default asks for nothing, and never waits.
+/// The estimated cost and the priority of a write. The default costs nothing, and never waits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Demand {
     /// The cost without the execution time.
     pub(super) cost: u32,
-    /// Equal for writes that probably take equally long. 0 if the write is always short.
+    /// A hash shared by writes that probably take equally long. 0 if the write is always short.
     pub(super) signature: u32,
     pub(super) is_script: bool,
     /// The write keeps a lease or the cluster working, or lets an administrator stop the load.

@@ -1,4 +1,4 @@
-//! Adapts the size of the window, so that a full window adds about [`QUEUE_TIME`] to a write.
+//! Adapts the window's size, so that a full window delays a write by about [`QUEUE_TIME`].
 //!
 //! Each *round* measures how long the window's current content takes to complete. That time
 //! reflects the disks, the network and the execution, so no resource needs a signal of its own.

@@ -13,7 +13,7 @@ use quorate_env::Mono;
 use super::fair_queue::FairQueue;
 use crate::session::Pipeline;
 
-/// How long after a withdrawal a user's newest requests go first.
+/// How long a user's newest requests have priority after one of its waiting clients has left.
 const NEWEST_FIRST_TIME: Duration = Duration::from_secs(1);
 /// During that time, one in this many turns still follows the fair order, so that nobody starves.
 const FAIR_TURN_INTERVAL: u32 = 4;

@@ -104,7 +104,7 @@ impl Window {
         self.occupied() + self.bypassed.get()
     }
 
-    /// Any free space admits a write of any size.
+    /// Returns whether the window has free space. Any free space admits a write of any size.
     #[inline]
     pub(super) fn has_space(&self) -> bool {
         self.occupied() < self.size.get()

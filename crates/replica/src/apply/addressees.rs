@@ -21,23 +21,23 @@ pub(crate) struct Addressees {
     proposer: IntoIter<Waiter>,
     /// The clients of the forwarded batch whose parts are being applied.
     forward: IntoIter<Waiter>,
-    /// How many answers belong to this node's group commit, and since when their clients have
-    /// waited.
+    /// For this node's group commit: how many replies the entry produces, and since when their
+    /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
     /// The messages that the entry's scripts publish.
     pub(crate) messages: Vec<Message>,
     /// Batches that should have been applied before this entry's batches, and now never will be.
     pub(crate) overtaken: Vec<Batch>,
-    /// The flushes of the entry, with their clients.
+    /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
     pub(crate) flushes: Vec<Flushed>,
-    /// The revisions that signing sessions have written, each with its signature.
+    /// The revisions written by sessions that tag their writes, each with its session's signature.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
     /// The number of writes in the entry that were not forwarded.
     pub(crate) direct_writes: u64,
 }
 
 impl Addressees {
-    /// For `entry`, which is applied now.
+    /// Collects the local clients that wait for `entry`, which is about to be applied.
     pub(crate) fn new(own: NodeId, writes: &mut Writes, entry: &Committed) -> Self {
         let at = (entry.index, entry.term);
         let mut ours = writes.proposed.pop_front_if(|first| (first.index, first.term) == at);
@@ -58,7 +58,7 @@ impl Addressees {
         }
     }
 
-    /// The next `count` writes of the entry are `owner`'s.
+    /// Selects the waiting clients for the entry's next `count` writes, which belong to `owner`.
     pub(crate) fn begin(&mut self, writes: &mut Writes, owner: Owner, count: u64, now: Mono) {
         let Owner::Origin { node, forward } = owner else { return };
         writes.origins.add(Some(node), count);
@@ -73,7 +73,7 @@ impl Addressees {
         self.forward = sent.map(|sent| sent.batch.waiters).unwrap_or_default().into_iter();
     }
 
-    /// The client that waits for the next answer to `owner`.
+    /// Removes and returns the client that receives the next reply for `owner`.
     pub(crate) fn next(&mut self, owner: Owner) -> Option<Waiter> {
         let waiter = self.waiters(owner)?.next();
         if owner == Owner::Proposer && !waiter.as_ref().is_some_and(Waiter::is_placed) {
@@ -82,7 +82,7 @@ impl Addressees {
         waiter
     }
 
-    /// The part of `owner` that is answered next has made these `flushes`.
+    /// Records the database `flushes` of the request of `owner` that is answered next.
     #[cold]
     pub(crate) fn note_flushes(&mut self, owner: Owner, index: Index, flushes: Vec<Flush>) {
         let sender = self.peek(owner).and_then(Waiter::sender);
@@ -90,13 +90,13 @@ impl Addressees {
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
-    /// That part has written these `revisions`.
+    /// Records the `revisions` written by the request of `owner` that is answered next.
     pub(crate) fn note_author(&mut self, owner: Owner, revisions: Range<u64>) {
         let author = self.peek(owner).and_then(Waiter::signature);
         self.authors.extend(author.map(|author| (revisions, author)));
     }
 
-    /// That part was executed in the time `took`.
+    /// Records the execution time of the request of `owner` that is answered next.
     pub(crate) fn note_time(&mut self, owner: Owner, took: Duration) {
         if let Some(waiter) = self.peek(owner) {
             waiter.executed(took);

@@ -28,7 +28,7 @@ pub(crate) fn once<E: From<EngineError>>(
     Ok(reply)
 }
 
-/// Applies the commands of a part, and gives its reply.
+/// Applies the commands of a part, and returns the part's reply.
 pub(crate) fn apply(
     keyspace: &mut Keyspace,
     parts: &Parts<'_>,

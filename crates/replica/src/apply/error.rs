@@ -19,7 +19,7 @@ pub enum ApplyError {
 }
 
 impl ApplyError {
-    /// True if nothing has failed: the work has to start again on another thread.
+    /// Returns whether the error only means that the work must restart on a worker thread.
     pub(crate) fn is_deferred(&self) -> bool {
         matches!(self, Self::Engine(EngineError::Deferred(_)))
     }

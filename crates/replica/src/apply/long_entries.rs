@@ -25,7 +25,7 @@ use crate::session::{Stopwatch, bytes_of};
 use crate::write::batch::{Proposed, Writes};
 use crate::write::placed::Interposed;
 
-/// Sends the machine to the lane with `entry`, and puts `copy` in its place.
+/// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
 pub(super) fn apply_on_lane(
     on: &mut Local,
     writes: &Writes,
@@ -52,17 +52,18 @@ pub(super) fn apply_on_lane(
             kept.push(owner, told);
         });
         if applied.is_ok() {
-            // Reset the work count: this ran on a lane, and must not use up the loop's turn.
+            // Reset the work count, so that the worker thread's work does not use the event loop's
+            // budget.
             machine.keyspace_mut().take_spent();
         }
         Job::AppliedOnLane(Box::new(Returned { machine, entry, answers: kept.answers, applied }))
     });
 }
 
-/// A longer value is shared with the data, and not copied into a reply.
+/// A reply shares a value above this size with the stored data instead of copying it.
 const LONG_BYTES: usize = 1024;
 
-/// The machine, and the result of the entry.
+/// The state machine and the entry's results, which the worker thread returns to the event loop.
 pub(crate) struct Returned {
     pub(super) machine: Machine,
     pub(super) entry: Committed,
@@ -70,8 +71,8 @@ pub(crate) struct Returned {
     pub(super) applied: Result<(), ApplyError>,
 }
 
-/// The answers of an entry on the lane. They stay in memory until it ends, so only those are kept
-/// that clients of this node can get.
+/// The replies of an entry that a worker thread applies. They stay in memory until the entry is
+/// complete, so only the replies for this node's clients are kept.
 struct KeptAnswers {
     answers: Vec<(Owner, Told)>,
     node: NodeId,
@@ -120,7 +121,7 @@ impl KeptAnswers {
         self.answers.push((owner, told));
     }
 
-    /// Counts `reply`, unless it does not fit.
+    /// Counts the memory of `reply`. Returns false, and counts nothing, if the reply does not fit.
     fn keeps(&mut self, reply: &Reply) -> bool {
         let (all, mut long) = (bytes_of(reply), BTreeMap::new());
         if all <= UNREAD_BYTES_FREE {

@@ -30,40 +30,40 @@ use crate::split::{Stage, Step};
 use crate::taken_over::TakenOver;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
-/// The owner of a part's answer.
+/// Identifies the session that receives the reply to a part of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// A session on the node that proposed the entry.
     Proposer,
     /// A session on `node`, which forwarded the part in batch `forward`.
     Origin { node: NodeId, forward: u64 },
-    /// The session, on any node, that waits under this ticket.
+    /// The session, on any node, whose blocked command has this ID.
     Ticket(u64),
 }
 
-/// The result of a part, for its owner.
+/// A reply, or related information, that the state machine emits while it applies a part.
 #[derive(Debug)]
 pub(crate) enum Told {
     Answer(Answer),
-    /// The command has found nothing, and its client waits under `ticket`. `part` is the command's
-    /// byte range in the entry.
+    /// A blocking command has found nothing, so its client blocks with the ID `ticket`. `part` is
+    /// the command's byte range in the entry.
     Waits {
         ticket: u64,
         part: std::ops::Range<usize>,
     },
-    /// No answer yet: a view of the state at a wide read's place, from which a lane answers it.
+    /// A view of the state for a read of many keys. A worker thread computes the reply from it.
     View(Box<PlacedView>),
-    /// The reply to a change of users. It is sent when the other members have applied the entry,
-    /// too.
+    /// The reply to a change of ACL users or alarms. It is sent when the other members have applied
+    /// the entry, too.
     Everywhere(Reply),
-    /// No answer yet: the revisions of the commands in the part that is answered next. This is sent
-    /// only while all changes are recorded.
+    /// The revisions written by the part that is answered next. Emitted only while the keyspace
+    /// records all changes.
     Wrote(std::ops::Range<u64>),
-    /// No answer yet: the flushes of the part that is answered next.
+    /// The database flushes of the part that is answered next.
     Flushed(Vec<Flush>),
-    /// No answer yet: a forwarded batch with this many writes follows.
+    /// Announces that the replies to a forwarded batch with this many writes follow.
     Batch(u64),
-    /// No answer yet: how long the part that is answered next has taken on a lane.
+    /// How long a worker thread took to execute the part that is answered next.
     Took(std::time::Duration),
 }
 
@@ -76,7 +76,7 @@ pub struct ClusterState {
     pub configuration: Configuration,
     /// The cluster format that is written.
     pub format: u64,
-    /// What a root knows about its shards.
+    /// The shard layout. Only the root group of a sharded cluster has one.
     pub layout: Option<Arc<Layout>>,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct Unfinished {
 /// Receives the answers of an entry, in order.
 pub(crate) type Answers<'a> = &'a mut dyn FnMut(Owner, Told);
 
-/// Checkpoints of the digest which are remembered for comparison.
+/// How many checkpoints of the state digest are kept for comparison with other members.
 const CHECKPOINTS: usize = 1024;
 /// Entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 64;
@@ -117,7 +117,7 @@ pub struct Machine {
     /// A placed read gets a new view only while views keep no more than this many bytes. The limit
     /// has no effect on the replicated state.
     pub(crate) held_bytes_max: u64,
-    /// The last entry that was tried on this thread. Its records are in the processor's cache.
+    /// The last entry whose trial ran on the event loop. Its records are in the CPU cache.
     pub(crate) tried_on_loop: Index,
 }
 
@@ -125,7 +125,7 @@ pub struct Machine {
 pub(crate) const HELD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 impl Machine {
-    /// The state in `engine`.
+    /// Opens the state machine whose state is stored in `engine`.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -133,7 +133,7 @@ impl Machine {
         Self::of(Keyspace::open(engine)?)
     }
 
-    /// The state of a keyspace that was restored from a snapshot.
+    /// Creates a state machine from a keyspace, such as one restored from a snapshot.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -164,8 +164,8 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The same state for reading, while this one is on a lane; `None` if the engine has no
-    /// read-only copy.
+    /// Returns a copy that serves reads while this state machine is on a worker thread, or `None`
+    /// if the engine cannot provide one.
     pub(crate) fn read_only_copy(&self) -> Option<Self> {
         self.keyspace.read_only_copy().map(|keyspace| Self {
             tried_on_loop: Index(0),
@@ -185,12 +185,12 @@ impl Machine {
         })
     }
 
-    /// The keys.
+    /// Returns the keyspace.
     pub fn keyspace(&self) -> &Keyspace {
         &self.keyspace
     }
 
-    /// Its keys.
+    /// Consumes the state machine, and returns its keyspace.
     pub fn into_keyspace(self) -> Keyspace {
         self.keyspace
     }
@@ -229,7 +229,7 @@ impl Machine {
         &self.configuration
     }
 
-    /// A copy to compare with after a change of members.
+    /// Returns a copy of the cluster state, for comparison after a membership change.
     pub(crate) fn cluster_state(&self) -> ClusterState {
         ClusterState {
             members: self.catalog.members().clone(),
@@ -265,8 +265,8 @@ impl Machine {
         self.checkpoints.get(found).map(|(_, digest)| *digest)
     }
 
-    /// The first entry of a new cluster: its initial members, all of them voters. Not a log entry;
-    /// it becomes the first snapshot. The same for each of them.
+    /// Creates the initial state of a new cluster, in which all `initial_members` are voters. The
+    /// state is the same on each member, and becomes the first snapshot rather than a log entry.
     pub fn bootstrap(
         &mut self,
         initial_members: &[(NodeId, members::Member)],
@@ -290,8 +290,9 @@ impl Machine {
         Ok(())
     }
 
-    /// From entry `index` on, `node` is the only member, under a new number. `note` records the old
-    /// cluster, and `taken_over` those that must serve no more. A removed node gets the row.
+    /// Makes `node` the only member from entry `index` on, and returns its new ID. `note` describes
+    /// the old cluster, and `taken_over` lists the clusters that must stop serving. If `node` had
+    /// been removed, it is added again with the given member record.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -334,8 +335,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Before a restore or a recovery: ends any split, and gives this shard the record `owner`. If
-    /// that changes the shard's keys, they are counted.
+    /// Prepares a shard for a restore or recovery: ends any split, and stores the ownership record
+    /// `owner`. If that changes which keys the shard owns, the keys are recounted.
     ///
     /// # Errors
     /// The engine failed.
@@ -350,7 +351,8 @@ impl Machine {
         Ok(())
     }
 
-    /// The same for a root, which gets `map`, and forgets its plans and its placement.
+    /// Prepares a root group for a restore or recovery: stores the shard `map`, and discards the
+    /// group's planned operations and shard placement.
     ///
     /// # Errors
     /// The engine failed.
@@ -368,8 +370,8 @@ impl Machine {
         Ok(())
     }
 
-    /// FORK: the entry whose [replay](Machine::replay) turns the parent's state into the child's.
-    /// `None` unless SPLIT is the last entry that is applied. `term` is its term.
+    /// Returns the FORK entry, whose [replay](Machine::replay) turns the parent shard's state into
+    /// the child's. Returns `None` unless the last applied entry is a SPLIT, whose term is `term`.
     pub fn fork_entry(&self, term: Term) -> Option<Committed> {
         let Stage::Made { at, .. } = self.catalog.split()?.stage else { return None };
         let at = if planted::is(Planted::ForkOneEntryLate) { at.next() } else { at };
@@ -384,7 +386,7 @@ impl Machine {
         self.keyspace.system_put(members::CONFIGURATION, configuration.into())
     }
 
-    /// Applies one entry for whose answers nobody waits.
+    /// Applies one entry, and discards its replies.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -392,8 +394,8 @@ impl Machine {
         self.apply(entry, &[], &mut |_, _| ())
     }
 
-    /// Does what a node does between entries, so that a long replay needs no more memory than the
-    /// state. Waits for the disk.
+    /// Discards recorded changes and runs the engine's background work, so that a long replay needs
+    /// no more memory than the state. Blocks on the disk.
     ///
     /// # Errors
     /// The engine failed.
@@ -428,8 +430,9 @@ impl Machine {
         self.finish(entry, open)
     }
 
-    /// Applies the clients' parts of an entry under a budget. `None`: they exceed it or the engine
-    /// has no savepoints, and nothing has changed. Otherwise [`Machine::finish`] must follow.
+    /// Applies the clients' parts of an entry within a work budget. Returns `None`, with the state
+    /// unchanged, if they exceed the budget or the engine has no savepoints. Otherwise the caller
+    /// must call [`Machine::finish`].
     pub(crate) fn try_parts(
         &mut self,
         (entry, bytes): (&Committed, &Bytes),
@@ -452,7 +455,7 @@ impl Machine {
         }
     }
 
-    /// Does the housekeeping of an entry, which limits its work itself, and ends the entry.
+    /// Runs the entry's housekeeping, which has its own limits, and completes the entry.
     pub(crate) fn finish(&mut self, entry: &Committed, open: Unfinished) -> Result<(), ApplyError> {
         if let Some(CleanupBatch { expire_max, clear_max, indexing }) = open.housekeep {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
@@ -491,7 +494,7 @@ impl Machine {
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
         let mut reads = Visit::new(placed);
-        // The owner of the next part, and that of the reads which are due before it.
+        // The owner of the next part, and the owner of the pipelined reads that precede that part.
         let (mut owner, mut reader) = (Owner::Proposer, Owner::Proposer);
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
@@ -531,7 +534,7 @@ impl Machine {
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
                 }
-                // Check rights first, because a user without them must not get a stored reply
+                // Check permissions first, so that an unauthorized user does not get a stored reply
                 // either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
                     if let Err(error) = self.check(&parts, &part) =>
@@ -569,7 +572,7 @@ impl Machine {
         rights::check(&self.keyspace, &self.catalog, parts, part)
     }
 
-    /// Tells what the last part has done: its flushes, and its revisions from position `first` on.
+    /// Emits the last part's database flushes, and its revisions from position `first` on.
     #[inline]
     fn tell_of_changes(&mut self, first: Option<u64>, owner: Owner, answers: Answers<'_>) {
         if let Some(first) = first {
@@ -646,8 +649,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Called before each part is read: tells the keyspace, every few parts, what the next ones
-    /// will ask for.
+    /// Called before each part is decoded. Every few parts, gives the keyspace a prefetch hint for
+    /// the upcoming commands.
     pub(crate) fn hint(&self, parts: &mut Parts<'_>) {
         if self.tried_on_loop != self.applied().next() && parts.read_ahead() {
             self.keyspace.expect(parts.upcoming());
@@ -665,7 +668,7 @@ fn changes_users(part: &Part) -> bool {
     )
 }
 
-/// True for the reply of a command that waits, if it has found nothing.
+/// Returns whether `reply` means that a blocking command has found nothing.
 pub(crate) fn is_nothing(reply: &Reply) -> bool {
     matches!(reply, Reply::Nil | Reply::NilArray)
 }

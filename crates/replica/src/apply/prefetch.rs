@@ -23,7 +23,7 @@ use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
 use crate::write::placed::Interposed;
 
-/// Records that one job fetches.
+/// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
 /// The smallest collection that is worth a dry run, which doubles the work. A smaller one fills few
 /// blocks, and they stay in the cache while it is in use.
@@ -32,24 +32,24 @@ const ELEMENTS_MIN: u64 = 8192;
 /// The records that an entry reads.
 #[derive(Default)]
 pub(super) struct ReadSet {
-    /// Its records, valid until the databases are swapped or flushed.
+    /// The records to prefetch. The list is valid until the databases are swapped or flushed.
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
     housekeep: Option<Housekeep>,
-    /// The places in `needs` of the keys whose elements it may read.
+    /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
-    /// It has commands on versioned keys, which may read records that `needs` does not name.
+    /// The entry has commands on versioned keys, which may read records that are not in `needs`.
     has_versioned: bool,
-    /// How many jobs are fetching its records.
+    /// How many jobs are fetching the entry's records.
     fetching: usize,
-    /// The entry has had its dry run on the state that it will find.
+    /// The entry has had its dry run on the state that immediately precedes it.
     pub(super) has_run: bool,
-    /// Its records can't be read. Applying it will report the error.
+    /// The entry's records can't be read. Applying the entry will report the error.
     unreadable: bool,
 }
 
-/// Pipelines and scripts name the same few keys again and again. This remembers where some of them
-/// are in a read set, and whether their elements are read.
+/// A small cache that deduplicates a read set, because pipelines and scripts repeat a few keys.
+/// Each slot holds a key's range in the read set, and whether the key's elements are read.
 struct Named([(Range<usize>, bool); NAMED]);
 
 const NAMED: usize = 32;
@@ -116,8 +116,8 @@ impl Housekeep {
     }
 }
 
-/// The read set of an entry, including the reads that were `placed` between its parts. Malformed
-/// parts are reported when it is applied.
+/// Calls `access` for each data access of an entry and of the reads `placed` between its parts, and
+/// returns the entry's housekeeping round. Malformed parts are reported when the entry is applied.
 fn accesses_of(
     bytes: &[u8],
     placed: &[Interposed],
@@ -238,7 +238,7 @@ impl ApplyQueue {
         is_known
     }
 
-    /// The records for the entry at `index` have arrived.
+    /// Caches the records that a worker thread has fetched for the entry at `index`.
     pub(crate) fn keys_read(
         &mut self,
         on: &mut Local,
@@ -267,7 +267,7 @@ impl ApplyQueue {
     }
 }
 
-/// The reads from the device for the keys that the entry `bytes` names, if any are needed.
+/// Returns a job that reads the keys of the entry `bytes` from disk, unless all are in memory.
 pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
     on.keyspace().may_be_cold().then_some(())?;
     let needs = read_set_of(on.keyspace(), bytes, &[]).needs;
@@ -277,8 +277,8 @@ pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
 /// The read set of the entry `bytes`, for the current placement of the databases.
 fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
     let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
-    // A long entry is applied on a lane, which may wait. Collecting its keys here would block
-    // the loop.
+    // A long entry is applied on a worker thread, which may block on the disk. Collecting the
+    // entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
         let named = &mut Named(Default::default());
         read_set.housekeep =
@@ -328,8 +328,8 @@ fn fetch_missing(
     false
 }
 
-/// Executes `entry` as the next one of `keyspace`, as far as the loop would: a long entry is
-/// applied on a lane, which may wait for the disk.
+/// Executes `entry` as the next entry of `keyspace`, up to the event loop's work budget. An entry
+/// that exceeds the budget is applied on a worker thread, which may block on the disk.
 fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
     let (timestamp_ms, seed, mut parts) = Parts::of_entry(entry, Vec::new())?;
     keyspace.limit_work();

@@ -20,17 +20,17 @@ use crate::local::Local;
 use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
 
-/// The engine counts as stalled after this long without space. A flush, and the step of compaction
-/// that it may wait for, take seconds on a slow disk.
+/// The engine counts as stalled after its write buffer has been full for this long. A flush, and
+/// the compaction step that it may wait for, take seconds on a slow disk.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Above this size the queue takes no new entries: appends are dropped, and proposals wait.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Waiting entries are applied in steps of this many bytes, or of one entry. Heartbeats go between
-/// the steps.
+/// Waiting entries are applied in steps of this many bytes, or of one entry. Heartbeats are sent
+/// between the steps.
 const STEP_BYTES: usize = 256 * 1024;
-/// Above this size, entries are applied without waiting for their records. At a start, the log may
-/// hold that many.
+/// Above this queue size, entries are applied without waiting for their records to be prefetched.
+/// The log may be this large at startup.
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
 /// A committed entry that is not applied.
@@ -41,15 +41,15 @@ pub(super) struct WaitingEntry {
 }
 
 pub(crate) struct ApplyQueue {
-    /// The entry that is applied on the lane. It comes before all that wait.
+    /// The entry that a worker thread is applying. It precedes all queued entries.
     pub(super) on_lane: Option<Committed>,
     pub(super) entries: VecDeque<WaitingEntry>,
     pub(super) bytes: usize,
-    /// Its part of [`BYTES_MAX`].
+    /// This replica's share of [`BYTES_MAX`].
     bytes_max: usize,
     /// Proposals whose keys are being fetched.
     pub(super) early: BTreeMap<Index, ReadSet>,
-    /// The group accepts no more entries.
+    /// The queue or the engine is full, so the Raft group accepts no more entries.
     crowded: bool,
     /// Since when the engine has no space, and whether that was logged.
     no_space_since: Option<Mono>,
@@ -77,12 +77,12 @@ impl ApplyQueue {
         self.bytes_max = share.of(BYTES_MAX);
     }
 
-    /// The entries, in order.
+    /// Iterates over the committed entries that are not applied yet, in log order.
     pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
         self.on_lane.iter().chain(self.entries.iter().map(|waiting| &waiting.entry))
     }
 
-    /// True while an entry is applied on the lane.
+    /// Returns whether a worker thread is applying an entry.
     pub(crate) fn is_busy(&self) -> bool {
         self.on_lane.is_some()
     }
@@ -92,7 +92,7 @@ impl ApplyQueue {
         self.entries.front()?.read_set.as_ref()
     }
 
-    /// True when the entries wait for a long one, a flush or a dry run.
+    /// Returns whether the queued entries are waiting for a long entry, a flush or a dry run.
     pub(crate) fn is_stalled(&self) -> bool {
         self.is_busy() || self.next_read_set().is_some_and(|next| self.crowded || next.has_run)
     }
@@ -105,7 +105,7 @@ impl ApplyQueue {
         later
     }
 
-    /// True when no entry waits. One may be on the lane.
+    /// Returns whether the queue is empty. A worker thread may still be applying an entry.
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -122,7 +122,7 @@ impl ApplyQueue {
         self.entries.len()
     }
 
-    /// The next entry, unless it has to wait. This step has applied `step_bytes` so far.
+    /// Removes the next entry if it is ready. The current step has applied `step_bytes` so far.
     #[inline]
     pub(super) fn pop(
         &mut self,
@@ -136,8 +136,8 @@ impl ApplyQueue {
         }
         let is_forced = self.bytes > BYTES_FORCED && self.next_read_set().is_some();
         let has_time = step_bytes < STEP_BYTES && !on.is_turn_spent();
-        // On a full disk no flush ends, but reads must see committed entries, so the engine takes
-        // them anyway. They are few, because no new ones are accepted.
+        // On a full disk no flush completes, but reads must see committed entries, so apply them
+        // anyway. There are few such entries, because no new entries are accepted.
         let has_space = || on.machine.has_space() || on.is_engine_full();
         let is_ready =
             (has_time || is_forced) && has_space() && self.is_next_known(on, writes, cleanup);
@@ -147,9 +147,9 @@ impl ApplyQueue {
     }
 
     /// True while the log up to `commit` is being replayed after a start, and much of it is queued.
-    /// Raft must pause then, or it would read the whole log into memory. New entries need no such
-    /// pause, which could cost a leader its lead, because a crowded member refuses them. Entries
-    /// that only wait for their records are limited by [`BYTES_FORCED`] instead.
+    /// Raft must pause then, or it would read the whole log into memory. A pause could cost a
+    /// leader its leadership, and new entries need none, because a member with a full queue rejects
+    /// them. Entries that only wait for their records are limited by [`BYTES_FORCED`] instead.
     pub(super) fn is_replay_ahead(&self, commit: Index) -> bool {
         self.bytes > self.bytes_max
             && (self.is_busy() || self.next_read_set().is_none())

@@ -12,20 +12,20 @@ use super::{ACL_VERSION, EntryError, Parts, SCOPE};
 const SCOPE_BYTES: usize = 5;
 const QUALIFIED_SCOPE_BYTES: usize = 10;
 
-/// [`Parts`] reads them and their request as one part.
+/// The preconditions of a request. [`Parts`] decodes them and the request as one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Conditions {
-    /// The rights under which it was checked.
+    /// The version of the ACL permissions against which the request was checked.
     pub(crate) acl_version: AclVersion,
-    /// What the group must own. Only the requests of a router have one.
+    /// The slots that this Raft group must own. Only requests from a router have a scope.
     pub(crate) scope: Option<FullScope>,
 }
 
 impl Conditions {
-    /// Those of a request that names none.
+    /// The preconditions of a request that specifies none.
     pub(crate) const NONE: Self = Self { acl_version: AclVersion::IMPLIED, scope: None };
 
-    /// Appends them, for the next part.
+    /// Encodes the preconditions, which apply to the next part appended to `out`.
     #[inline]
     pub(crate) fn put(self, out: &mut Vec<u8>) {
         if self.acl_version != AclVersion::IMPLIED {
@@ -42,7 +42,7 @@ impl Conditions {
         }
     }
 
-    /// How many bytes they take at the start of `part`.
+    /// Returns the encoded length of the preconditions at the start of `part`.
     #[inline]
     pub(super) fn length_in(part: &[u8]) -> usize {
         let ends = |byte: &u8| byte & 0x80 == 0;
@@ -65,7 +65,7 @@ impl Conditions {
 }
 
 impl Parts<'_> {
-    /// Reads the conditions that begin with a part of this `kind`, and the kind of the next part.
+    /// Decodes the preconditions whose first tag is `kind`. Also returns the tag that follows them.
     pub(super) fn read_conditions(&mut self, mut kind: u8) -> Result<(Conditions, u8), EntryError> {
         let mut conditions = Conditions::NONE;
         if kind == ACL_VERSION {

@@ -10,10 +10,10 @@ use super::{COMMAND, Conditions, Part, Parts};
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
 pub(super) const FORMAT_LONG: u8 = 2;
-/// The first bytes of the seed of a long entry. One in 65536 other entries has them by chance; it
-/// is then applied on a lane, with the same result.
+/// The seed prefix that marks an entry as slow to apply (*long*). One in 65536 other entries has
+/// this prefix by chance, and is then applied on a worker thread with the same result.
 const SEED_LONG: [u8; 2] = *b"LO";
-/// The mark of an entry that is long only if its keys are large. Each member finds that out.
+/// The seed prefix of an entry that is slow only if its keys are large. Each member decides that.
 const SEED_BY_STATE: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
@@ -25,32 +25,32 @@ pub(crate) const LONG_ARGS: usize = 8 * 1024;
 pub(crate) enum EntryCost {
     #[default]
     Short,
-    /// It is applied under a budget, and is long if it exceeds that.
+    /// The cost depends on the data. The entry is long if it exceeds a work budget.
     ByState,
     Long,
 }
 
-/// A summary of the work in some parts, for trying them and for applying their entry.
+/// An estimate of the work needed to execute some parts, in a trial or when applying them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Work {
-    /// How long the longest may take.
+    /// The cost class of the most expensive part.
     pub(crate) cost: EntryCost,
-    /// How many parts need a trial: scripts, and commands like them.
+    /// How many parts need a trial execution, such as scripts.
     pub(crate) scripts: usize,
-    /// The arguments of all commands and the watched keys, and their bytes.
+    /// The number of arguments and watched keys. `bytes` is the size of the parts.
     pub(crate) args: usize,
     pub(crate) bytes: usize,
     /// A command may grow the data.
     pub(crate) grows: bool,
     /// A command may move a value to another key.
     pub(crate) renames: bool,
-    /// A command other than a script may bring elements for blocked clients.
+    /// A command other than a script may add elements that unblock clients.
     pub(crate) pushes: bool,
 }
 
 impl Work {
-    /// The work of parts that this node has encoded. For one command only its head is read, because
-    /// every SET passes here.
+    /// Estimates the work of parts that this node has encoded. For a single command, only the
+    /// command's header is decoded, because this runs for every SET.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
         let bare = bytes.get(Conditions::length_in(bytes)..).unwrap_or_default();
         if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
@@ -81,7 +81,7 @@ impl Work {
         }
     }
 
-    /// The work of a part that has so many `bytes`.
+    /// Estimates the work of `part`, whose encoded size is `bytes`.
     pub(crate) fn of(part: &Part, bytes: usize) -> Self {
         let mut work = Self { scripts: usize::from(part.is_tried()), bytes, ..Self::default() };
         part.commands().iter().for_each(|one| work.add(Self::of_command(one.spec, one.count)));
@@ -104,15 +104,15 @@ impl Work {
         self.pushes |= more.pushes;
     }
 
-    /// True when the entry should take no more parts. The loop applies an entry without a pause,
-    /// and each argument costs some work that no budget limits.
+    /// Returns whether the entry should accept no more parts. The event loop applies an entry
+    /// without yielding, and each argument costs some work that no budget limits.
     pub(crate) fn is_enough(&self) -> bool {
         self.args >= if self.cost == EntryCost::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
-/// A larger entry is long: copying and hashing its values takes too much time for the loop. Batches
-/// of small commands are closed well below this.
+/// A larger entry counts as long, because copying and hashing its values would stall the event
+/// loop. Batches of small commands are closed well below this size.
 const LONG_BYTES: usize = 8 * 1024 * 1024;
 
 /// True if the entry is very large, or the proposer has marked it as long. Many small commands do
@@ -137,7 +137,7 @@ pub(crate) fn cost(entry: &[u8]) -> EntryCost {
     }
 }
 
-/// Says in the header of `entry` how long it may take.
+/// Records the cost class `cost` in the header of `entry`.
 pub(crate) fn mark(entry: &mut [u8], cost: EntryCost) {
     let mark = match cost {
         EntryCost::Short => return,

@@ -21,24 +21,25 @@ use crate::entry::{self, Command, Part, Parts, Work};
 use crate::tickets::queue::{ATTEMPTS_MAX, is_enough};
 use crate::tickets::waiting::{Place, Ticket, Waiting};
 
-/// From this cluster format on, an attempt that meets a key of another type finds nothing. In older
-/// formats it ends the wait with an error, so a leader must see the element before it attempts.
+/// From this cluster format on, a client stays blocked if its retry finds a key of another type. In
+/// older formats the retry fails, so a leader must see the element before it proposes a retry.
 pub(crate) const CARRIED_FORMAT: u64 = 3;
 
-/// Chooses the attempts while one entry is put together, the oldest ticket first.
+/// Selects the blocked commands to retry while an entry is built, the oldest first.
 #[derive(Debug)]
 pub(crate) struct Carrier<'a> {
     waiting: &'a Waiting,
     chosen: BTreeSet<u64>,
     work: Work,
-    /// For each place, the number below which no ticket is left to choose.
+    /// For each awaited key, the lowest ticket number that may still be selected.
     passed: BTreeMap<&'a Place, u64>,
-    /// The places that may have elements, each with its next ticket, the oldest ticket first.
+    /// The awaited keys that may have elements, each with its next ticket, the oldest ticket first.
     due: BTreeSet<(u64, &'a Place)>,
 }
 
 impl<'a> Carrier<'a> {
-    /// The entry begins with attempts that have this `work`. `supplied` places have elements.
+    /// Starts an entry whose initial retries cost `work`. The `supplied` keys already have
+    /// elements.
     pub(crate) fn new(waiting: &'a Waiting, work: Work, supplied: &'a [Place]) -> Self {
         let (chosen, passed, due) = Default::default();
         let mut carrier = Self { waiting, chosen, work, passed, due };
@@ -46,7 +47,7 @@ impl<'a> Carrier<'a> {
         carrier
     }
 
-    /// Takes the changes that a part has made, and marks the affected places as due.
+    /// Marks the awaited keys that a part's `changes` affect as candidates for a retry.
     pub(crate) fn note(&mut self, changes: Vec<Change>) {
         let waiting = self.waiting;
         if changes.iter().any(Change::concerns_any_key) {
@@ -67,7 +68,8 @@ impl<'a> Carrier<'a> {
         self.due.extend(next.map(|ticket| (ticket, place)));
     }
 
-    /// The oldest ticket at a place for which `has_supply` holds. No ticket is returned twice.
+    /// Returns the oldest blocked command, with its ticket number, on a key for which `has_supply`
+    /// is true. No command is returned twice.
     pub(crate) fn next(
         &mut self,
         mut has_supply: impl FnMut(&'a Place, &Ticket) -> bool,
@@ -86,7 +88,7 @@ impl<'a> Carrier<'a> {
         None
     }
 
-    /// Counts the attempt for `ticket`; false if the entry has enough of them.
+    /// Adds the work of retrying `ticket`. Returns false if the entry can hold no more retries.
     pub(crate) fn admit(&mut self, ticket: &Ticket) -> bool {
         let has_space = self.chosen.len() < ATTEMPTS_MAX && !is_enough(self.work);
         self.work.add(Work::of_parts(&ticket.part));
@@ -94,20 +96,22 @@ impl<'a> Carrier<'a> {
     }
 }
 
-/// The attempts of an entry that has no trial.
+/// The retries of blocked commands for an entry that needs no trial execution.
 #[derive(Debug, Default)]
 pub(crate) struct Carried {
     pub(crate) tickets: Vec<u64>,
-    /// All attempts, as parts.
+    /// All retries, encoded as parts.
     pub(crate) parts: Vec<u8>,
     pub(crate) work: Work,
-    /// The number of each request that has attempts behind it, and where they end in `parts`.
+    /// The index of each request that retries follow, and the end offset of those retries in
+    /// `parts`.
     ends: Vec<(usize, usize)>,
 }
 
 impl Carried {
-    /// The attempts for an entry of `batches`, which have this `work`. `None` if the arguments
-    /// don't tell for certain which clients it serves. Scripts are left to their trial.
+    /// Computes the retries for an entry of `batches`, whose estimated work is `work`. Returns
+    /// `None` if the arguments don't determine which clients are unblocked. Scripts are left to
+    /// their trial.
     pub(crate) fn of_plain_pushes(
         waiting: &Waiting,
         keyspace: &Keyspace,
@@ -145,7 +149,7 @@ impl Carried {
         self.ends.is_empty()
     }
 
-    /// `entry`, with the attempts behind its pushes.
+    /// Returns `entry` with the retries inserted after the pushes that unblock them.
     pub(crate) fn put_into(&self, entry: Vec<u8>) -> Vec<u8> {
         if self.tickets.is_empty() {
             return entry;
@@ -165,7 +169,7 @@ impl Carried {
     }
 }
 
-/// Reads from the arguments of writes which clients they serve.
+/// Determines from the arguments of writes which blocked clients the writes unblock.
 struct Pushes<'a> {
     carrier: Carrier<'a>,
     keyspace: &'a Keyspace,
@@ -179,8 +183,8 @@ impl<'a> Pushes<'a> {
         keys.peek().is_none() || keys.any(|at| self.keyspace.listens_to(args.at(at)))
     }
 
-    /// The places to which `command` pushes, each with the number of elements. `None`: it is no
-    /// push.
+    /// Returns the awaited keys to which `command` pushes, each with the number of elements, or
+    /// `None` if the command is not a push.
     fn pushed(&self, parts: &Parts<'_>, command: &Command) -> Option<BTreeMap<&'a Place, u64>> {
         let args = parts.args(command);
         let push = push_of(command.spec, args)?;
@@ -190,7 +194,7 @@ impl<'a> Pushes<'a> {
         Some(places.filter(|place| push.supplies(&place.1)).map(|it| (it, push.count)).collect())
     }
 
-    /// True if `command` may bring elements for a blocked client.
+    /// Returns whether `command` may add elements that unblock a client.
     fn supplies(&self, parts: &Parts<'_>, command: &Command) -> bool {
         may_supply(command.spec)
             && match self.pushed(parts, command) {
@@ -213,14 +217,15 @@ impl<'a> Pushes<'a> {
         self.pushed(parts, push)
     }
 
-    /// Adds the attempts for the elements that are `left`. `None` if only a trial can choose them.
+    /// Adds retries that consume the elements in `left`. Returns `None` if only a trial can select
+    /// them.
     fn serve(&mut self, mut left: BTreeMap<&'a Place, u64>, carried: &mut Carried) -> Option<()> {
         for place in left.keys() {
             let waiting = self.carrier.waiting;
             let is_new = !self.carrier.passed.contains_key(place);
-            // Two cases need a trial. Clients that also wait for idle stream entries share the new
-            // entries with another place. And while an older client's attempt may find nothing, a
-            // younger client must not be served.
+            // Two cases need a trial. Clients that also wait for idle stream entries compete with
+            // the stream's other blocked clients for new entries. And while an older client's retry
+            // may find nothing, a younger client must not be served.
             let oldest = is_new.then(|| waiting.first_free(place, 0)).flatten();
             if matches!(place.1, AwaitedKind::EntriesOrIdle(..))
                 || oldest.is_some_and(|oldest| waiting.may_miss_before(place, oldest))

@@ -27,7 +27,7 @@ pub(crate) struct Draft {
     taken: Taken,
     made: Made,
     source: Source,
-    /// The tickets of all attempts in the entry.
+    /// The IDs (tickets) of all blocked commands that the entry retries.
     tickets: Vec<u64>,
     /// The log entry that the draft must follow.
     last: Option<(Index, Term)>,
@@ -96,7 +96,7 @@ impl Replica {
         self.propose_taken(taken, made, source);
     }
 
-    /// Puts the draft's writes and attempts back, so that the next entry contains them.
+    /// Requeues the draft's writes and blocked commands, so that the next entry contains them.
     pub(super) fn discard_draft(&mut self, draft: Draft) {
         self.give_back(draft.taken, draft.source == Source::Trial { is_killed: true });
         self.tickets.queue.reserve_unconfirmed(&draft.tickets);

@@ -25,28 +25,29 @@ use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
 use crate::write::writes::FULL;
 
-/// The error text for a write that would grow data that are at their limit, as Redis has it.
+/// Redis's error text for a write that would grow the data at the memory limit.
 const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
 /// The error text at a quota. It starts with [`OVER_MEMORY`], which some clients search for.
 const OVER_QUOTA: &str = "command not allowed when used memory > 'maxmemory'. The namespace of \
     these keys has reached its quota: see `quorate quota list`.";
 
-/// A trial may always hold this much, or a full store could not move its largest values.
+/// A trial may always use this much memory, or a full store could not move its largest values.
 const TRIAL_BYTES_MIN: u64 = 2 * quorate_api::limits::VALUE_BYTES_MAX as u64;
-/// The most records to read for an entry's bounds. Beyond that, a trial costs no more.
+/// The maximum number of records read to bound an entry's growth. Beyond that, a trial execution is
+/// no more expensive.
 const BOUNDS_RECORDS_MAX: u64 = 8 * 1024;
 
-/// What the next entry may take, in bytes.
+/// How many bytes the next entry may add to the data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FreeSpace {
-    /// 0: the store is full.
+    /// The free bytes below the limit. 0 means that the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
-    /// What writes of versioned keys may take, even if the two amounts above are smaller.
+    /// The bytes that writes of versioned keys may add, even if the two amounts above are smaller.
     pub(crate) for_versioned: u64,
     /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
-    /// What this node can hold while it tries or applies the entry.
+    /// The memory that this node may use while it tries or applies the entry.
     pub(crate) memory: u64,
     /// The error text for writes beyond the limit.
     pub(crate) why: &'static str,
@@ -57,8 +58,8 @@ pub(crate) struct FreeSpace {
 pub(crate) struct DataLimit {
     /// At the last tick, the data took more than the memory limit or a quota.
     pub(crate) is_exceeded: bool,
-    /// Where the reserves of memory, quota and disk begin: at the smallest size that the data have
-    /// had since they went beyond that limit. So workers have a reserve even after the limit was
+    /// The data sizes at which the memory, quota and disk reserves begin: the smallest size since
+    /// the data exceeded that limit. Job queue workers thus have a reserve even after the limit was
     /// lowered.
     memory: Option<u64>,
     quota: Option<u64>,
@@ -75,7 +76,7 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 fn reserve_start(before: Option<u64>, level: Level, reserve: u64) -> Option<u64> {
     let Level { used, limit, .. } = level;
     // If one entry has just filled the reserve, the reserve still begins at the limit. Otherwise a
-    // second one would open beyond it.
+    // second reserve would open beyond the first.
     let is_in_reserve = before.is_none() && used <= limit.saturating_add(reserve);
     (used > limit).then(|| if is_in_reserve { limit } else { lowest(before, used) })
 }
@@ -93,8 +94,9 @@ pub(crate) fn memory_refusal(on: &Local, spec: &Spec) -> Option<&'static str> {
 }
 
 impl FreeSpace {
-    /// The bounds of the next entry, without its scripts; `None` if it may not fit. The entry has
-    /// `attempts`. If `carried` is given, it also has the next writes and the attempts behind them.
+    /// Bounds the growth of the next entry, excluding its scripts. Returns `None` if the entry may
+    /// not fit. The entry contains `attempts` and, if `carried` is given, also the next writes and
+    /// the retries that follow them.
     pub(crate) fn bounds(
         &self,
         on: &Local,
@@ -125,8 +127,8 @@ impl FreeSpace {
 }
 
 impl Bounds {
-    /// Adds the growth that depends on the stored data. `None`: applying may take more than
-    /// `memory_max`, or finding out takes too much work.
+    /// Adds the growth that depends on the stored data. Returns `None` if applying may need more
+    /// than `memory_max`, or if computing the bound takes too much work.
     fn add_by_state(
         &mut self,
         keyspace: &Keyspace,
@@ -171,7 +173,7 @@ impl Bounds {
 }
 
 impl DataLimit {
-    /// On each tick: compares what the data take with the limits.
+    /// Called on each tick. Compares the data size with the limits.
     pub(crate) fn watch(&mut self, on: &Local) {
         self.is_exceeded = on.is_over_memory() || on.is_over_quota();
         self.note(on, on.level(), on.quota_level());
@@ -195,7 +197,8 @@ impl DataLimit {
         }
     }
 
-    /// What the next entry may take. `evicts`: eviction lets the next entry grow the data.
+    /// Returns how much the next entry may add. `evicts` is true if eviction permits it to grow the
+    /// data.
     pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
@@ -215,7 +218,7 @@ impl DataLimit {
         if let Some(quota) = quota {
             self.keep_to_quota(&mut space, quota, proposed);
         }
-        // Eviction takes back what the entry adds, and the next one waits for that if necessary.
+        // Eviction frees as much as the entry adds, and the next entry waits for that if necessary.
         if evicts && on.can_free_memory() {
             space.below_limit = space.below_limit.max(reserve / 2);
             space.below_ceiling = space.below_ceiling.max(reserve);
@@ -235,7 +238,8 @@ impl DataLimit {
 
     /// On each tick: the leader sizes the system's tables for the memory limit.
     pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
-        // A share moves with the data of other shards, and a table that shrinks loses records.
+        // Use a stable limit: a shard's share varies with other shards' data, and a table that
+        // shrinks loses records.
         let steady = on.memory_share.as_ref().map(MemoryShare::steady_part);
         // The tables count against a quota, and must not fill the quota on their own.
         let quota = on.quota_level().map_or(u64::MAX, |quota| quota.limit.max(QUOTA_BYTES_MIN));
@@ -251,17 +255,17 @@ impl DataLimit {
     }
 }
 
-/// What an entry can do to the data at most.
+/// Upper bounds on an entry's effect on the data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Bounds {
-    /// Bytes that it adds.
+    /// The maximum number of bytes that the entry adds.
     pub(crate) growth: u64,
-    /// It may move a value to another key.
+    /// The entry may move a value to another key.
     pub(crate) renames: bool,
 }
 
 impl Work {
-    /// The most memory that its arguments take when they are stored.
+    /// Returns the maximum memory that the commands' arguments occupy once they are stored.
     pub(crate) fn memory_bytes(&self) -> u64 {
         // A key and a member of a sorted set are stored twice.
         const ARGUMENT_BYTES: usize = 128;

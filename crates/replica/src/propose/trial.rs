@@ -52,28 +52,30 @@ use crate::rights;
 use crate::scripts::node::ScriptNode;
 use crate::session::Stopwatch;
 
-/// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
+/// The bytes that a script must leave free in its entry, for housekeeping and part headers.
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a trial.
 pub(crate) struct Inputs<'a> {
-    /// Set if the trial runs on the loop: the clock, and when the trial began. Scripts that take
-    /// long are stopped there.
+    /// Set if the trial runs on the event loop, where slow scripts are interrupted: the clock, and
+    /// when the trial began.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
     /// Set if the trial runs on a worker thread: the clock, and when the trial began there.
     pub(crate) lane_since: Option<(&'a dyn Clock, Mono)>,
     /// Set whenever a script ends, so that the event loop can time each script separately.
     pub(crate) has_ended_script: &'a AtomicBool,
-    /// Somebody has asked for the end of the script.
+    /// Set when a client asks to kill the running script.
     pub(crate) killed: &'a AtomicBool,
-    /// Nobody wants the entry any more.
+    /// Set when the leader has abandoned the trial.
     pub(crate) is_given_up: &'a AtomicBool,
-    /// The time of the next script. It is unique, because some scripts make names from it.
+    /// The clock time that the next script sees. It is unique, because some scripts derive names
+    /// from it.
     pub(crate) time_us: &'a Cell<u64>,
     pub(crate) space: FreeSpace,
-    /// The bounds of the parts without scripts, if they fit. Otherwise all parts are tried.
+    /// The growth bounds of the parts without scripts, if they fit. Otherwise all parts are
+    /// executed.
     pub(crate) known: Option<free_space::Bounds>,
-    /// `None` while no client waits.
+    /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<&'a Blocked>,
     pub(crate) format: u64,
     pub(crate) catalog: &'a Catalog,
@@ -84,23 +86,23 @@ pub(crate) struct Inputs<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Made {
     pub(crate) entry: Vec<u8>,
-    /// To be published when the entry is applied.
+    /// The Pub/Sub messages to publish when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
     pub(crate) bounds: free_space::Bounds,
     pub(crate) served: Served,
-    /// The requests that have taken long, by their places in the input.
+    /// The execution time of each slow request, with the request's index in the input.
     pub(crate) took: Vec<(usize, Duration)>,
 }
 
-/// Why a run does not go on.
+/// Why a trial execution stops early.
 enum Break {
     /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
     Failed(ApplyError),
-    /// The present part has run and must leave nothing behind. This is its reply.
+    /// The current part has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
-    /// The entry ends there.
+    /// The entry must be cut short at this point.
     Ends(Ending),
     /// Applying the entry will take long, but its seed lacks the mark for a long entry.
     Unmarked,
@@ -112,8 +114,8 @@ impl<E: Into<ApplyError>> From<E> for Break {
     }
 }
 
-/// Makes the next entry from `input`, a sealed entry in which `scripts` parts have scripts.
-/// `keyspace` stays unchanged.
+/// Executes the encoded entry `input` speculatively, and returns the entry to propose. `scripts` is
+/// the number of parts with scripts. `keyspace` stays unchanged.
 pub(crate) fn make_entry(
     keyspace: &mut Keyspace,
     lua: &mut Interpreter,
@@ -178,23 +180,23 @@ pub(crate) fn make_entry(
     }
 }
 
-/// A client's part.
+/// One client request in the input of a trial.
 struct Request<'a> {
     name: Option<Name<'a>>,
-    /// The encoded `Once` part that names it (empty if it has none), and the encoded part itself.
+    /// The request's encoded idempotency key (empty if it has none), and the encoded request.
     encoded: [&'a [u8]; 2],
-    /// The number of commands after it in the input, and the bytes that follow it.
+    /// How many commands and how many bytes follow the request in the input.
     behind: (usize, usize),
 }
 
-/// One run through the parts of an entry.
+/// The state of one trial execution of an entry's parts.
 struct Run<'a, 's, 'c, 't> {
     lua: &'a mut Session<'s, Caller<'c, 't>>,
     inputs: &'c Inputs<'c>,
     input: &'a Bytes,
     /// Shared with the script that is running: no borrow may last while one runs.
     calls: &'c RefCell<Calls<'t>>,
-    /// The entry so far.
+    /// The output entry that has been encoded so far.
     out: Vec<u8>,
     carrier: Option<Carrier<'c>>,
     served: Served,
@@ -204,11 +206,11 @@ struct Run<'a, 's, 'c, 't> {
     requests: usize,
     /// The last forwarded batch that has begun.
     origin: Option<Origin>,
-    /// The last place where the entry may end.
+    /// The most recent point at which the entry can be cut short.
     ending: Option<Ending>,
-    /// The user of the current part, if the user's rights are limited.
+    /// The user of the current part, if the user's permissions are restricted.
     user: Option<Arc<Known>>,
-    /// With shards: the data that the current part may use.
+    /// In a sharded cluster, the slots that the current part may access.
     scope: Option<FullScope>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
@@ -227,7 +229,7 @@ impl Run<'_, '_, '_, '_> {
         self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(bytes(0..start));
-        // The commands after a script need positions, too.
+        // The commands after a script also count towards the entry's command limit.
         let requests = entry::requests(bytes(start..input.len()));
         let mut commands: usize = requests.map(|(_, part)| part.commands().len()).sum();
         let mut name = None;
@@ -235,7 +237,8 @@ impl Run<'_, '_, '_, '_> {
             if self.inputs.is_given_up.load(Ordering::Relaxed) {
                 return Err(EngineError::from(Deferral::Cancelled).into());
             }
-            // No hint for a lone script: its keys are few, and it may not even use them.
+            // Skip the prefetch hint for a single script: it has few keys, and may not even use
+            // them.
             if commands > 1 && parts.read_ahead() {
                 self.calls.borrow().keyspace.expect(parts.upcoming());
             }
@@ -272,7 +275,7 @@ impl Run<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Takes a client's part, and the attempts of the clients that it serves.
+    /// Adds a client's request to the entry, followed by retries of the commands that it unblocks.
     fn take_request(
         &mut self,
         request: &Request<'_>,
@@ -292,8 +295,8 @@ impl Run<'_, '_, '_, '_> {
         self.serve_clients(request)
     }
 
-    /// Runs a part, and puts it into the entry: as it is, as what its scripts have done, or as its
-    /// refusal. Returns its reply if it has run.
+    /// Executes a part, and appends the unchanged part, its scripts' writes or its rejection to the
+    /// entry. Returns the part's reply if it was executed.
     fn take_part(
         &mut self,
         request: &Request<'_>,
@@ -301,7 +304,7 @@ impl Run<'_, '_, '_, '_> {
     ) -> Result<Option<Reply>, Break> {
         let &Request { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = Work::of(part, part_bytes.len());
-        // A settled part needs no run: applying it will refuse it, or find its stored reply.
+        // Skip a part that will be rejected or answered from its stored reply when it is applied.
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
@@ -337,8 +340,8 @@ impl Run<'_, '_, '_, '_> {
             }
             Ok(reply)
         });
-        // Ask the keyspace, because the script may have hidden the memory error. Moving to a lane
-        // would not help: no other thread has more memory for this part.
+        // Ask the keyspace, because the script may have hidden the memory error. Moving to a worker
+        // thread would not help: no other thread has more memory for this part.
         if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
             return Err(self.out_of_memory());
         }
@@ -352,8 +355,8 @@ impl Run<'_, '_, '_, '_> {
         self.check_growth(work, grows).map(|()| Some(reply))
     }
 
-    /// Appends the refusal of a part, without the part's name. So the refusal is not stored as its
-    /// reply, and the request can be sent again.
+    /// Appends the rejection of a part without its idempotency key. The rejection is thus not
+    /// stored as the request's reply, and the client can retry.
     fn put_refusal(&mut self, (parts, part): (&Parts<'_>, &Part), refusal: &Reply) {
         if let (Part::Attempt { ticket, .. }, Reply::Error(error)) = (part, refusal) {
             self.served.has_refused = true;
@@ -363,7 +366,7 @@ impl Run<'_, '_, '_, '_> {
         }
     }
 
-    /// The space in the entry for the present part, which is `request` or an attempt behind it.
+    /// Returns the space left in the entry for `request`, or for a retry that follows it.
     fn space_for(&self, &Request { behind: (commands, bytes), .. }: &Request<'_>) -> EntrySpace {
         let taken = bytes + self.out.len() + self.calls.borrow().published_bytes;
         EntrySpace {
@@ -429,8 +432,8 @@ impl Run<'_, '_, '_, '_> {
         }
     }
 
-    /// True while the present part may not grow the data: they are at their limit, and it has not
-    /// begun to write.
+    /// Returns whether the current part is forbidden to grow the data, because the data is at its
+    /// limit and the part has not written yet.
     fn is_held_back(&self) -> bool {
         self.is_full() && !self.calls.borrow().has_written
     }
@@ -448,7 +451,7 @@ impl Run<'_, '_, '_, '_> {
 }
 
 /// Appends a part that changes nothing and has this reply. Applying it may still give another
-/// reply: a stored one, or a refusal for lack of rights.
+/// reply: a stored reply or a permission error.
 fn put_reply(out: &mut Vec<u8>, conditions: Conditions, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
@@ -460,11 +463,11 @@ fn put_reply(out: &mut Vec<u8>, conditions: Conditions, reply: &Reply) {
 /// Why a part was not completed.
 enum Halted {
     Failed(EngineError),
-    /// A command with Lua has ended early with this reply, and the part goes on.
+    /// A Lua command has ended early with this reply, and the rest of the part continues.
     Answered(Reply),
-    /// It leaves nothing behind, and this is its reply.
+    /// The part is rejected with this reply, and has no effect.
     Refused(Reply),
-    /// The entry has no space for it.
+    /// The part does not fit into the entry.
     Full,
 }
 
@@ -482,7 +485,7 @@ fn too_much() -> Reply {
     ))
 }
 
-/// `redis.log`.
+/// Implements `redis.log` by writing a script's message to the node's log.
 pub(crate) fn log(level: LogLevel, message: &[u8]) {
     let message = String::from_utf8_lossy(message);
     match level {

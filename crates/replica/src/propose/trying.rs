@@ -32,7 +32,7 @@ use crate::write::batch::{Taken, Writes};
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
-/// How a trial has ended. Its batches come back with it.
+/// The result of a trial execution, and the batches that the trial used.
 pub(crate) struct Outcome {
     pub(crate) taken: Taken,
     /// The entry to propose; `None` if the trial must be repeated.
@@ -41,19 +41,19 @@ pub(crate) struct Outcome {
     pub(crate) is_killed: bool,
 }
 
-/// What a trial makes an entry of.
+/// The input from which a trial execution builds an entry.
 pub(crate) struct Plan {
-    /// The sealed entry of what was taken.
+    /// The batches, encoded as an entry with its timestamp and seed.
     pub(crate) bytes: Bytes,
     pub(crate) space: FreeSpace,
-    /// The bounds of its parts without scripts, if they fit. Then those after the last script are
-    /// not tried.
+    /// The growth bounds of the parts without scripts, if those parts are known to fit into memory.
+    /// The trial then skips the parts after the last script.
     pub(crate) known: Option<free_space::Bounds>,
-    /// `None` while no client waits.
+    /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<Blocked>,
 }
 
-/// A trial on the lane, or one whose keys are being fetched.
+/// A trial execution that runs on a worker thread, or waits for its keys to be read from disk.
 pub(crate) struct Trying {
     number: u64,
     taken: Taken,
@@ -66,14 +66,14 @@ pub(crate) struct Trying {
     /// Set by the worker thread after each script, and cleared on each tick.
     has_ended_script: Arc<AtomicBool>,
     told_at: Mono,
-    /// Asks the lane to end one script. The lane clears it.
+    /// Asks the worker thread to kill one script. The worker thread clears the flag.
     killed: Arc<AtomicBool>,
     is_killed: bool,
     is_given_up: Arc<AtomicBool>,
 }
 
 impl Trying {
-    /// Its result is of use only if this node still leads, and the log has not grown.
+    /// Returns whether the result is still usable: this node is leader and the log has not grown.
     fn is_current(&self, on: &Local) -> bool {
         on.is_leading() && on.group().map(Group::last) == Some(self.last)
     }
@@ -85,13 +85,13 @@ impl Trying {
 
 /// Reports the execution time of each slow request of a trial.
 fn report_times(on: &Local, taken: &Taken, made: &Made) {
-    // The attempts of blocked clients are tried alone.
+    // A trial that begins with retries of blocked commands contains no other requests.
     if taken.attempts.is_empty() {
         made.took.iter().for_each(|(nth, took)| tell_time(on, taken, *nth, *took));
     }
 }
 
-/// Tells the node of its client how long the `nth` request of a trial has taken.
+/// Reports the execution time of a trial's `nth` request to the node that received the request.
 fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
     let Some(mut nth) = nth.checked_sub(taken.batch.writes()) else {
         return taken.batch.executed(nth, took);
@@ -108,15 +108,16 @@ fn tell_time(on: &Local, taken: &Taken, nth: usize, took: Duration) {
 }
 
 impl Scripts {
-    /// Starts a trial of what was taken. `None`: it continues later, after a fetch or on the lane.
+    /// Starts a trial execution of `taken`. Returns `None` if the trial continues later, after a
+    /// disk read or on a worker thread.
     pub(crate) fn try_entry(
         &mut self,
         on: &mut Local,
         taken: Taken,
         plan: Plan,
     ) -> Option<Outcome> {
-        // Fetch cold keys first. Otherwise the first one would end the trial on the loop, and all
-        // its scripts would run again.
+        // Fetch keys from disk first. Otherwise the first miss would abort the trial on the event
+        // loop, and all its scripts would run again.
         let Some(fetch) = fetch_named(on, &plan.bytes) else {
             return self.try_here(on, taken, plan);
         };
@@ -125,7 +126,8 @@ impl Scripts {
         None
     }
 
-    /// The keys of trial `number` were fetched. `None`: it goes on later, or was given up.
+    /// Resumes trial `number` after its keys were read from disk. Returns `None` if the trial moves
+    /// to a worker thread or was abandoned.
     pub(crate) fn fetched(&mut self, on: &mut Local, number: u64) -> Option<Outcome> {
         let mut trying = self.trying.take_if(|trying| trying.number == number)?;
         let is_current = trying.is_current(on);
@@ -135,12 +137,12 @@ impl Scripts {
         }
     }
 
-    /// Runs the trial on the loop. `None`: it has gone to the lane.
+    /// Runs the trial on the event loop. Returns `None` if the trial has moved to a worker thread.
     fn try_here(&mut self, on: &mut Local, taken: Taken, plan: Plan) -> Option<Outcome> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
-        // Each argument costs work that no budget limits, so a long entry goes straight to the
-        // lane.
+        // Each argument costs work that no budget limits, so a long entry goes straight to a worker
+        // thread.
         if entry::is_long(&plan.bytes) {
             self.try_elsewhere(on, taken, plan);
             return None;
@@ -179,7 +181,7 @@ impl Scripts {
         Some(Outcome { taken, made: made.map(Some), is_killed: false })
     }
 
-    /// Records a trial as under way. Nothing else may enter the log until it ends.
+    /// Records that a trial is in progress. Nothing else may enter the log until the trial ends.
     fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Plan>) -> &Trying {
         self.next_number += 1;
         let (number, since) = (self.next_number, on.now());
@@ -199,7 +201,7 @@ impl Scripts {
         })
     }
 
-    /// Starts the trial again on the lane.
+    /// Runs the trial from the beginning on a worker thread.
     fn try_elsewhere(&mut self, on: &Local, taken: Taken, plan: Plan) {
         let count = taken.scripts();
         self.on_lane += u64::from(count > 0);
@@ -238,7 +240,7 @@ impl Scripts {
         });
     }
 
-    /// A trial comes back from the lane; `None` if it was given up.
+    /// Handles a trial's result from the worker thread. Returns `None` if the trial was abandoned.
     pub(crate) fn tried(
         &mut self,
         on: &Local,
@@ -256,14 +258,14 @@ impl Scripts {
         Some(trying.end(made))
     }
 
-    /// Ends the trial on the lane, and returns its batches unchanged.
+    /// Abandons the trial in progress, and returns its batches unchanged.
     pub(crate) fn give_up(&mut self) -> Option<Outcome> {
         let trying = self.trying.take()?;
         trying.is_given_up.store(true, Ordering::Relaxed);
         Some(trying.end(Ok(None)))
     }
 
-    /// Ends the script that keeps writes waiting; false: there is none.
+    /// Kills the script that is blocking writes. Returns false if no script is running.
     pub(crate) fn kill(&mut self) -> bool {
         let Some(running) = self.trying.as_mut().filter(|it| it.waiting.is_none()) else {
             return false;
@@ -273,7 +275,7 @@ impl Scripts {
         true
     }
 
-    /// Tells the members whose batches wait for a slow script. Returns how long it has run.
+    /// Notifies the members whose batches wait for a slow script, and returns its running time.
     pub(crate) fn on_tick(&mut self, on: &Local, writes: &Writes) -> Option<Duration> {
         let (trying, now) = (self.trying.as_mut()?, on.now());
         if trying.has_ended_script.swap(false, Ordering::Relaxed) {

@@ -20,29 +20,29 @@ use crate::session::Waiter;
 use crate::tickets::queue::Attempts;
 use crate::write::placed::{Needs, Placed, Warmed, each_command};
 
-/// Commands of this node's own sessions, encoded, with those who wait for the answers.
+/// Encoded commands from this node's own sessions, and the waiters that receive the replies.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
-    /// The writes.
+    /// The encoded write commands.
     pub(crate) parts: Vec<u8>,
-    /// The waiters of the writes and of the placed reads, in the order of their answers.
+    /// The waiters of the writes and of the reads pipelined between them, in reply order.
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) placed: Option<Arc<Placed>>,
-    /// Commands that are written, those inside of transactions counted.
+    /// The number of commands in `parts`, including the commands inside transactions.
     commands: usize,
-    /// How long its longest part may take.
+    /// The estimated work of executing the writes.
     work: Work,
-    /// The number of cold keys of placed reads.
+    /// How many keys of the batch's reads are not in memory and must be fetched from disk.
     cold_keys: usize,
     warmed: Warmed,
     pub(crate) since: Mono,
-    /// Its place among all batches of this node, wherever they go.
+    /// The batch's position in the order of all this node's batches, proposed or forwarded.
     place: u64,
     /// The number under which the batch was last sent; 0 if it was never sent.
     sent_as: u64,
     /// The length of `parts`, if [`Taken::encode_for_good`] has moved that buffer into the entry.
     moved_bytes: usize,
-    /// The batch takes no more commands, although it is not full.
+    /// The batch accepts no more commands, although it is not full.
     is_closed: bool,
 }
 
@@ -57,8 +57,8 @@ impl Batch {
         self.waiters.push(waiter);
     }
 
-    /// Moves the writes for which `leaves` holds into another batch. If `reads_follow`, each read
-    /// goes with the write before it; otherwise reads stay.
+    /// Moves the writes for which `leaves` returns true into a new batch. If `reads_follow` is set,
+    /// each read moves with the write before it; otherwise all reads remain in this batch.
     fn split(&mut self, leaves: impl Fn(usize, &Part) -> bool, reads_follow: bool) -> Self {
         let Self { parts, waiters, placed, cold_keys, since, place, sent_as, .. } =
             std::mem::take(self);
@@ -99,7 +99,7 @@ impl Batch {
         has_rest.then(|| Self { place, ..self.split(|nth, _| nth >= kept, true) })
     }
 
-    /// Splits off everything after the most scripts that a forwarded batch may have.
+    /// Splits off the writes that follow the last script allowed in one forwarded batch.
     fn split_scripts(&mut self) -> Option<Self> {
         if self.work.scripts <= FORWARDED_SCRIPTS_MAX {
             return None;
@@ -116,15 +116,15 @@ impl Batch {
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     pub(crate) from: NodeId,
-    /// The number of its first write. The other writes are numbered consecutively, so if the batch
-    /// is split, both members know the number of the rest.
+    /// The sequence number of the batch's first write. The other writes are numbered consecutively,
+    /// so after a split, both members know the number of the second half.
     pub(crate) number: u64,
     pub(crate) answers: usize,
-    /// How long its longest part may take.
+    /// The estimated work of executing the writes.
     pub(crate) work: Work,
     pub(crate) parts: Bytes,
-    /// An entry was ended just before this batch. The batch begins a later entry, so that its first
-    /// write runs only once more.
+    /// A trial cut an entry short just before this batch. The batch must begin a later entry, so
+    /// that its first write is executed speculatively only once more.
     pub(crate) goes_first: bool,
 }
 
@@ -139,7 +139,7 @@ impl Forwarded {
     }
 }
 
-/// The batches for the next entry.
+/// The batches that were removed from the queues to form the next entry.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
     pub(crate) attempts: Attempts,
@@ -155,7 +155,7 @@ impl Taken {
         Self { attempts, ..self }
     }
 
-    /// How many of its parts have scripts.
+    /// Returns how many parts of these batches need a trial execution, such as scripts.
     pub(crate) fn scripts(&self) -> usize {
         self.batch.work.scripts + self.inbound.iter().map(|one| one.work.scripts).sum::<usize>()
     }
@@ -165,8 +165,9 @@ impl Taken {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// Encodes the entry without timestamp and seed. Attempts come first, because they have waited
-    /// longest. `carried` is the cost of the further attempts that the entry will carry.
+    /// Encodes the entry without timestamp and seed. Retries of blocked commands (attempts) come
+    /// first, because they have waited longest. `carried` is the cost of the attempts that will be
+    /// inserted after pushes.
     pub(crate) fn encode(&self, carried: EntryCost) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
@@ -185,9 +186,9 @@ impl Taken {
         bytes
     }
 
-    /// Like `encode`, for an entry whose batches are never given back. If the entry has only one
-    /// large batch, it reuses that batch's buffer: fresh memory costs the loop more than moving the
-    /// bytes.
+    /// Like `encode`, for batches that will never be requeued. If the entry consists of one large
+    /// batch, the entry reuses that batch's buffer, because fresh memory costs the event loop more
+    /// than moving the bytes.
     pub(crate) fn encode_for_good(&mut self, carried: EntryCost) -> Vec<u8> {
         let is_alone = self.attempts.parts.is_empty() && self.inbound.is_empty();
         if self.batch.parts.len() <= SPARE_BYTES_MAX || !is_alone {
@@ -202,7 +203,7 @@ impl Taken {
     }
 }
 
-/// An entry of ours that is appended but not applied.
+/// An entry that this node has appended to its log as leader, but has not applied yet.
 #[derive(Debug)]
 pub(crate) struct Proposed {
     pub(crate) index: Index,
@@ -211,13 +212,13 @@ pub(crate) struct Proposed {
     pub(crate) placed: Option<Arc<Placed>>,
     /// `None` if the writes must not be submitted again.
     pub(crate) retained: Option<Retained>,
-    /// Answers that it will give, here and to members.
+    /// How many replies the entry will produce, for local clients and for other members.
     pub(crate) answers: usize,
-    /// The messages that its scripts publish when it is applied.
+    /// The Pub/Sub messages of the entry's scripts, which are published when the entry is applied.
     pub(crate) messages: Vec<Message>,
     pub(crate) bounds: Bounds,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for blocking pops and the writes of workers.
+    /// The writes have timed out, except for blocking pops and the writes of job queue workers.
     pub(crate) has_timed_out: bool,
 }
 
@@ -264,8 +265,8 @@ pub(crate) struct Sent {
     pub(crate) term: Term,
     pub(crate) batch: Batch,
     pub(crate) since: Mono,
-    /// The writes have timed out, except for blocking pops and the writes of workers. The batch is
-    /// never sent again, because the clients of the other writes have moved on.
+    /// The writes have timed out, except for blocking pops and the writes of job queue workers. The
+    /// batch is never sent again, because the clients of the other writes have moved on.
     pub(crate) has_timed_out: bool,
 }
 
@@ -288,34 +289,34 @@ impl From<Proposed> for Lost {
     }
 }
 
-/// Where a placed read is.
+/// The position of a pipelined read relative to the last write of the open batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// Before the last write of the open batch.
     Before,
-    /// Behind it.
+    /// After the last write of the open batch.
     Behind,
 }
 
 /// Buffers larger than this are freed instead of reused.
 const SPARE_BYTES_MAX: usize = 4 * ENTRY_BYTES_TARGET;
-/// The most cold keys of one batch's reads. The entry waits until their values, however large, are
-/// fetched.
+/// The maximum number of keys that one batch's reads may need from disk. The entry is not applied
+/// until their values, however large, are fetched.
 const COLD_KEYS_MAX: usize = 32;
 
-/// The most scripts in one batch. The leader's loop runs them without a pause.
+/// The maximum number of scripts in a batch. The leader's event loop runs them without yielding.
 const SCRIPTS_MAX: usize = 2048;
-/// The most scripts in a forwarded batch. Before cluster format 4 no entry ends within one, so
-/// their writes and replies must fit into one entry.
+/// The maximum number of scripts in a forwarded batch. Before cluster format 4, a forwarded batch
+/// cannot span entries, so the scripts' writes and replies must fit into one entry.
 const FORWARDED_SCRIPTS_MAX: usize = 32;
 
 impl Batch {
-    /// How many writes it has, each transaction counted as one.
+    /// Returns the number of writes in the batch. A transaction counts as one write.
     pub(crate) fn writes(&self) -> usize {
         self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
     }
 
-    /// Its `nth` write has been executed for so long.
+    /// Records that executing the batch's `nth` write took the time `took`.
     pub(crate) fn executed(&self, nth: usize, took: Duration) {
         if let Some(waiter) = self.waiters.iter().filter(|it| !it.is_placed()).nth(nth) {
             waiter.executed(took);
@@ -346,7 +347,8 @@ impl Batch {
         entry::requests(&self.parts).any(is_unbounded)
     }
 
-    /// Counts the cold keys of a read, and returns whether any must be fetched.
+    /// Counts the keys of a read that are not in memory. Returns whether the read needs a prefetch
+    /// because the preceding writes do not load all of its keys.
     fn look_for_keys(&mut self, side: Side, part: &[u8], keyspace: &Keyspace) -> bool {
         let mut wants_keys = false;
         self.warmed.catch_up(&self.parts);
@@ -363,7 +365,7 @@ impl Batch {
     }
 }
 
-/// Puts a read beside the last write of a batch.
+/// Inserts a pipelined read just before or after the last write of a batch.
 fn lay(
     waiters: &mut Vec<Waiter>,
     placed: &mut Option<Arc<Placed>>,

@@ -23,27 +23,28 @@ use quorate_env::clock::{Clock, Sleep};
 /// A commit is overdue this long after the leader's own disk has the entry. If the time counted
 /// from the proposal, every commit would be overdue on a slow disk.
 const OVERDUE: Duration = Duration::from_millis(4);
-/// Each read round is a heartbeat, too. Heartbeats take a bundle along at most this often.
+/// Each read barrier also sends heartbeats. Heartbeats flush a bundle at most this often.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(4);
-/// The most appends of a bundle. Half of those that may be unanswered, or Raft would stop sending.
+/// The maximum number of appends in a bundle. This is half of the limit on unacknowledged appends,
+/// at which Raft would stop sending.
 const BUNDLE_APPENDS: usize = 32;
-/// A bundle with this many bytes goes at once: its sync is a small part of its cost.
+/// A bundle of this size is sent immediately, because the sync is a small part of its cost.
 const BUNDLE_BYTES: usize = 128 * 1024;
-/// For how long a follower gets no bundles after one of its clients needed the leader. Such clients
-/// wait until their own node has applied an entry.
+/// How long appends to a follower are not delayed after one of its clients needed the leader. Such
+/// clients wait until their own node has applied an entry.
 const HURRY_TIME: Duration = Duration::from_secs(1);
 
 /// The appends that are held back, by follower.
 pub(crate) struct Bundles<T> {
     followers: BTreeMap<NodeId, Bundle<T>>,
-    /// Ends when the commit of this entry is overdue.
+    /// The index of an uncommitted entry, and a timer that fires when its commit is overdue.
     timer: Option<(Index, Sleep)>,
 }
 
 struct Bundle<T> {
     appends: Vec<T>,
     bytes: usize,
-    /// When the last bundle went.
+    /// When the last bundle was sent.
     sent_at: Mono,
     hurried_until: Mono,
 }
@@ -53,8 +54,8 @@ impl<T> Bundles<T> {
         Self { followers: BTreeMap::new(), timer: None }
     }
 
-    /// Adds an append for `to`; `waiting_bytes` is its size if it may wait. Moves what must go now
-    /// to `out`, in order.
+    /// Adds an append for `to`; `waiting_bytes` is its size if it may wait. Moves the appends that
+    /// are due to `out`, in order.
     pub(crate) fn add(
         &mut self,
         to: NodeId,
@@ -72,7 +73,7 @@ impl<T> Bundles<T> {
         }
     }
 
-    /// A heartbeat wakes `node` anyway: moves its bundle to `out`.
+    /// Moves the bundle of `node` to `out`, because a heartbeat wakes that follower anyway.
     pub(crate) fn heartbeat(&mut self, node: NodeId, clock: &dyn Clock, out: &mut Vec<T>) {
         let Some(bundle) = self.followers.get_mut(&node).filter(|it| !it.appends.is_empty()) else {
             return;
@@ -97,7 +98,7 @@ impl<T> Bundles<T> {
         }
     }
 
-    /// Clients of `node` wait for entries: moves its bundle to `out`, and makes none for a while.
+    /// Moves the bundle of `node` to `out`, and suspends bundling, because its clients are waiting.
     pub(crate) fn hurry(&mut self, node: NodeId, now: Mono, out: &mut Vec<T>) {
         let bundle = self.of(node);
         bundle.hurried_until = now + HURRY_TIME;

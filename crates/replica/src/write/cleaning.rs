@@ -21,28 +21,29 @@ use crate::jobs::Job;
 use crate::local::Local;
 use crate::scrub::is_scrub_due;
 
-/// Housekeeping takes at most 1/`SHARE` of the time.
+/// Housekeeping normally takes at most 1/`SHARE` of the event loop's time.
 const SHARE: u32 = 4;
-/// The share when housekeeping has been behind for a while.
+/// Replaces `SHARE` once housekeeping has had a backlog for `BEHIND_AFTER`.
 const SHARE_BEHIND: u32 = 2;
 const BEHIND_AFTER: Duration = Duration::from_secs(2);
 /// Housekeeping may spend its share of this window in one burst. Clients' commands still run
 /// between the rounds.
 const ROUNDS_WINDOW: Duration = Duration::from_millis(30);
-/// The window for freeing memory. It is short, because the loop does nothing else meanwhile.
+/// The burst window for freeing memory. It is short, because freeing blocks the event loop.
 const FREEING_WINDOW: Duration = Duration::from_millis(8);
 
-/// The pause between checks for due housekeeping. Each check freezes the overlay, so later writes
-/// must copy.
+/// The pause between checks for due housekeeping. Each check freezes the engine's in-memory
+/// overlay, which forces later writes to copy on write.
 const ASKING_EVERY: Duration = Duration::from_secs(1);
 
-/// The longest pause, however much time was spent.
+/// The longest pause of background work, however far it has exceeded its time share.
 const DEBT_MAX: Duration = Duration::from_millis(200);
 
-/// Expired keys and garbage records that the first round removes. Clients should not notice it.
+/// The limits on expired keys and garbage records in the first round, which clients should not
+/// notice.
 const EXPIRE_MAX: usize = 256;
 const CLEAR_MAX: usize = 512;
-/// The largest round, as a multiple of the first. With slow disks, few rounds must be enough.
+/// The largest round, as a multiple of the first. With slow disks, a few rounds must be enough.
 const TIMES_MAX: usize = 4;
 /// Reads wait for a round, so the number of garbage records in it adapts to how long it takes. The
 /// number grows while a round takes less than this, or while commits are so slow that rounds would
@@ -56,19 +57,19 @@ const CLEAR_TIMES_MAX: usize = 8;
 /// A round may remove one expired key for every this many bytes that clients write. Every write of
 /// an expiring key is longer, so removal keeps up.
 const WRITTEN_BYTES: usize = 16;
-/// The largest round that goes with clients' writes, as a multiple of the first. It is enough for a
-/// full entry.
+/// The largest round attached to client writes, as a multiple of the first round. It keeps up with
+/// a full entry of expiring keys.
 const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX;
-/// `TIMES_WRITTEN_MAX` for a disk engine, which does not read more keys than this ahead.
+/// `TIMES_WRITTEN_MAX` for a disk engine, which limits how many keys it prefetches.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 
-/// Limits work that can wait to a share of the loop's time.
+/// Limits background work to a share of the event loop's time.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     window: Duration,
     /// The work may take 1/`share` of the time.
     share: u32,
-    /// When the time spent so far will have been earned.
+    /// When the work done so far no longer exceeds the time share, so that more work may start.
     earned_at: Mono,
 }
 
@@ -77,12 +78,12 @@ impl Allowance {
         Self { window, share: SHARE, earned_at: Mono::default() }
     }
 
-    /// For freeing memory.
+    /// Creates the time budget for freeing memory.
     pub(crate) fn for_freeing() -> Self {
         Self::new(FREEING_WINDOW)
     }
 
-    /// True when more may be done at `now`.
+    /// Returns whether the time budget permits more work at `now`.
     pub(crate) fn is_left(&self, now: Mono) -> bool {
         self.earned_at <= now
     }
@@ -106,20 +107,20 @@ pub(crate) fn indexing_step(on: &Local, records_max: usize) -> Option<Indexing> 
     on.keyspace().has_index_work(is_full).then_some(Indexing { records_max, is_full })
 }
 
-/// The leader's rounds of housekeeping. They run one at a time, except those that go with clients'
-/// writes.
+/// Schedules the leader's housekeeping rounds. Only one round is in progress at a time, except for
+/// rounds attached to client writes.
 #[derive(Debug)]
 pub(crate) struct CleanupPace {
     /// A round should begin.
     pub(crate) is_due: bool,
-    /// The earliest time to ask a lane whether a round is due. `None` while a lane is being asked.
+    /// When a worker thread may next check whether a round is due. `None` during a check.
     ask_at: Option<Mono>,
     allowance: Allowance,
-    /// The entry that has the round under way, until it is applied.
+    /// The index of the entry that contains the current round, until that entry is applied.
     under_way: Option<Index>,
-    /// When that entry was proposed.
+    /// When the entry with the current round was proposed.
     proposed_at: Mono,
-    /// When a lane began to read its records from the disk.
+    /// When a worker thread began to prefetch the current round's records from disk.
     fetched_since: Option<Mono>,
     /// The last round has left something to remove.
     more: bool,
@@ -127,13 +128,13 @@ pub(crate) struct CleanupPace {
     behind_since: Option<Mono>,
     /// The size of the next round, as a multiple of the first.
     times: usize,
-    /// The same factor for garbage records.
+    /// The garbage record limit of the next round, as a multiple of the first round's limit.
     clear_times: usize,
-    /// The factor for the round that goes with the next entry, if it is larger.
+    /// The size factor that the next entry's client writes call for. Used if it exceeds `times`.
     times_written: usize,
     times_written_max: usize,
     short_round: Duration,
-    /// Garbage records that rounds must still remove for what clients have added meanwhile.
+    /// How many garbage records later rounds must remove to offset the records that clients added.
     owed: usize,
     /// The count of added records when the last round began.
     records_put: u64,
@@ -165,7 +166,7 @@ impl CleanupPace {
         }
     }
 
-    /// True while a round is under way or has left something, so no check for due work is needed.
+    /// Returns whether a round is in progress or has left garbage, so no check for work is needed.
     pub(crate) fn are_on(&self) -> bool {
         self.under_way.is_some() || self.more
     }
@@ -192,7 +193,8 @@ impl CleanupPace {
             return Ok(());
         }
         let (now_ms, now) = (on.now_ms(), on.now());
-        // After a compaction or in a split, the disk engine must not wait until a lane is asked.
+        // After a compaction or in a split, the disk engine must not wait for a worker thread's
+        // check.
         let keyspace = on.keyspace();
         let due = if keyspace.versioned().is_cleaning
             || keyspace.has_split_work()
@@ -215,14 +217,14 @@ impl CleanupPace {
         Ok(())
     }
 
-    /// Takes the lane's answer to whether a round is due.
+    /// Records the result of a worker thread's check whether a round is due.
     pub(crate) fn told(&mut self, on: &Local, is_due: bool) {
         self.ask_at = Some(if is_due { on.now() } else { on.now() + ASKING_EVERY });
         self.is_due |= is_due && on.is_leading();
     }
 
-    /// An entry of this many bytes is about to go. True when a round should go with it, even if
-    /// another is under way.
+    /// Returns whether a round should be attached to the next entry, whose size is `bytes`, even if
+    /// another round is in progress.
     pub(crate) fn go_with(&mut self, bytes: usize) -> bool {
         self.times_written = (bytes / (WRITTEN_BYTES * EXPIRE_MAX)).min(self.times_written_max);
         self.more && self.times_written > 0
@@ -231,7 +233,7 @@ impl CleanupPace {
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
     pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupBatch {
         self.is_due = false;
-        // If several rounds are under way, the first one tells whether more is left.
+        // If rounds overlap, only the first one is tracked to learn whether garbage remains.
         if self.under_way.is_none() {
             (self.under_way, self.proposed_at, self.fetched_since) = (Some(index), now, None);
         }
@@ -249,20 +251,20 @@ impl CleanupPace {
         CleanupBatch { expire_max, clear_max, indexing: Indexing::default() }
     }
 
-    /// True when the entry at `index` has the round that is under way.
+    /// Returns whether the entry at `index` contains the round in progress.
     pub(crate) fn are_at(&self, index: Index) -> bool {
         self.under_way == Some(index)
     }
 
-    /// The entry at `index` waits from `now` on for the records that its round reads. That counts
-    /// as the round's time, because later entries and reads wait, too.
+    /// Records that the entry at `index` starts waiting for its round's records to be read from
+    /// disk. The wait counts as housekeeping time, because later entries and reads wait too.
     pub(crate) fn fetch(&mut self, index: Index, now: Mono) {
         if self.are_at(index) {
             self.fetched_since.get_or_insert(now);
         }
     }
 
-    /// Ends the round under way, which `took` this long to apply and finished at `now`. `more` is
+    /// Ends the current round, which `took` this long to apply and finished at `now`. `more` is
     /// true if it has left something to remove.
     pub(crate) fn end(&mut self, took: Duration, now: Mono, more: bool) {
         let took = self.fetched_since.map_or(took, |at| now.since(at));
@@ -289,7 +291,7 @@ impl CleanupPace {
         self.allowance.share = SHARE;
     }
 
-    /// The entry is lost, or this node does not lead any more.
+    /// Abandons the current round, because its entry was lost or this node is no longer the leader.
     pub(crate) fn forget(&mut self) {
         (self.under_way, self.more) = (None, false);
         self.be_small();

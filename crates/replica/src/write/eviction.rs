@@ -25,32 +25,32 @@ use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
 use crate::write::own::{own_rights, put_own};
 
-/// A round goes this fraction below the limit, so that not every write needs one.
+/// A round evicts an extra 1/`SLACK_SHARE` of the limit, so that not every write needs a round.
 const SLACK_SHARE: u64 = 128;
 const SLACK_BYTES_MAX: u64 = 1024 * 1024;
-/// A shard's limit sways with the data of the others. Falling back by this fraction is not taken
-/// for a lowering, which lets an entry go at once.
+/// A shard's limit fluctuates with the other shards' data. If it rises by up to 1/`SWAY_SHARE` and
+/// falls back, that does not count as lowering the limit, which would admit an entry immediately.
 const SWAY_SHARE: u64 = 32;
 /// How long a data size reported by another member stays valid.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
-/// A shard that exceeds its part by the part divided by this waits for `REPORT_DELAY` before it
+/// A shard that exceeds its memory share by 1/`JUMP_DIVISOR` waits for `REPORT_DELAY` before it
 /// evicts. After a large write, the followers' reports do not include the new value yet.
 const JUMP_DIVISOR: u64 = 4;
 const REPORT_DELAY: Duration = Duration::from_millis(250);
-/// How long a shard evicts its own keys instead of waiting, after its neighbours were too slow.
+/// How long a shard evicts its own keys instead of waiting, after other shards evicted too slowly.
 const SELF_RELIANCE: Duration = Duration::from_secs(10);
 
-/// How far the leader's round of eviction has come. One is under way at a time.
+/// The state of the leader's eviction round. Only one round is in progress at a time.
 #[derive(Debug, Default)]
 enum EvictionStep {
     #[default]
     None,
-    /// A lane chooses the keys.
+    /// A worker thread is selecting the keys to evict.
     Choosing,
     Chosen(Victims),
-    /// The entry with this index evicts them.
+    /// The entry with this index evicts the selected keys.
     Proposed(Index),
-    /// The lane has found no key. It tries again after the next tick.
+    /// The worker thread found no key to evict. The leader retries after the next tick.
     Failed,
 }
 
@@ -65,9 +65,9 @@ struct Size {
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
     step: EvictionStep,
-    /// The size that another member has told last.
+    /// The data size that another member reported most recently.
     told: Option<Size>,
-    /// Up to this entry, memory was being freed. A size from before it is too high.
+    /// Memory was being freed up to this index, so a size measured earlier is too high.
     freed_until: Index,
     /// The memory limit, and the lowest usage at which an entry was proposed since it was lowered.
     lowest: Option<(u64, u64)>,
@@ -75,24 +75,24 @@ pub(crate) struct Eviction {
     pub(crate) admits_at: Option<u64>,
     /// Since when writes wait for eviction.
     behind_since: Option<Mono>,
-    /// When writes had last waited for half of their timeout.
+    /// When writes had last waited for eviction for half of the permitted time.
     stalled_at: Option<Mono>,
-    /// Since when the shard has been far above its part.
+    /// Since when the shard has been far above its memory share.
     jumped_at: Option<Mono>,
     /// When writes last timed out waiting for eviction.
     failed_at: Option<Mono>,
     /// The time up to which the clock of the usage table has been advanced.
     ticked_at: Option<Mono>,
-    /// A lane makes a larger table of uses.
+    /// A worker thread is enlarging the table that tracks key usage.
     is_growing: bool,
-    /// When this node last proposed its own policy.
+    /// When this node last proposed its configured eviction policy.
     configured_at: Option<Mono>,
 }
 
-/// The side of the leader.
+/// Methods that only the leader uses.
 impl Eviction {
-    /// Called before each entry: true if its writes have to wait for eviction. `None` if nothing
-    /// can be evicted. `is_busy`: a long entry is on its lane.
+    /// Returns whether the next entry's writes must wait for eviction, or `None` if nothing can be
+    /// evicted. `is_busy` is true while a worker thread applies an expensive entry.
     pub(crate) fn holds_writes(
         &mut self,
         on: &Local,
@@ -103,7 +103,7 @@ impl Eviction {
         self.admits_at = None;
         if !on.is_leading()
             || !on.can_free_memory()
-            // The policy of a restored backup, or of a flag that was removed, is about to end.
+            // The stored policy, from a restored backup or a removed flag, is about to be replaced.
             || policy_to_store(on).is_some()
             || on.takes_no_entries()
         {
@@ -119,7 +119,7 @@ impl Eviction {
         if let Some(live) = live {
             self.begin_round(on, cleanup, live, is_busy);
         }
-        // Until a member has told its size, this node's own is good enough to make writes wait.
+        // Until a member has reported its size, this node's own size decides whether writes wait.
         let held = || on.keyspace().engine().stats().held_bytes;
         let bytes =
             live.map_or_else(|| on.keyspace().own_bytes().saturating_sub(held()), |it| it.bytes);
@@ -131,7 +131,7 @@ impl Eviction {
         self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME)
     }
 
-    /// With the disk engine: the size that a member with the data in memory has told lately.
+    /// On a node with the disk engine, returns the size that an in-memory member recently reported.
     pub(crate) fn told_bytes(&self, on: &Local) -> Option<u64> {
         self.told_lately(on.now()).filter(|_| on.keyspace().may_be_cold()).map(|told| told.bytes)
     }
@@ -140,7 +140,7 @@ impl Eviction {
         matches!(self.step, EvictionStep::Chosen(_))
     }
 
-    /// The next entry is about to be proposed.
+    /// Records the memory usage at which the next entry is proposed, if it is a new low.
     #[inline]
     pub(crate) fn note_entry(&mut self) {
         if let (Some(taken), Some((_, lowest))) = (self.admits_at, &mut self.lowest) {
@@ -148,7 +148,7 @@ impl Eviction {
         }
     }
 
-    /// This node does not lead any more, or the policy evicts no more.
+    /// Resets eviction, because this node is not the leader or the policy no longer evicts.
     pub(crate) fn give_up(&mut self) {
         if !matches!(self.step, EvictionStep::Choosing) {
             self.step = EvictionStep::None;
@@ -157,7 +157,7 @@ impl Eviction {
         self.jumped_at = None;
     }
 
-    /// The entry at `index`, without clients' writes, and with the victims if there are any.
+    /// Encodes the entry for `index`, which evicts any selected keys and has no client writes.
     pub(crate) fn entry_of_victims(&mut self, on: &Local, index: Index) -> Vec<u8> {
         let mut bytes = Vec::new();
         entry::put_header(&mut bytes);
@@ -175,7 +175,7 @@ impl Eviction {
         bytes
     }
 
-    /// Has keys chosen if the data exceed the limit.
+    /// Starts selecting keys on a worker thread if the data exceeds the limit.
     fn begin_round(&mut self, on: &Local, cleanup: &mut CleanupPace, live: Size, is_busy: bool) {
         let applied = on.applied();
         match self.step {
@@ -231,7 +231,7 @@ impl Eviction {
         Some(part)
     }
 
-    /// The lane has chosen.
+    /// Stores the keys that the worker thread has selected for eviction.
     pub(crate) fn victims_chosen(&mut self, on: &Local, victims: Victims) {
         let is_wanted = on.is_leading() && on.keyspace().can_evict();
         self.step = if is_wanted && !victims.keys.is_empty() {
@@ -249,7 +249,7 @@ impl Eviction {
         let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
         let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());
 
-        // After the limit is lowered, usage may be far above it. An entry may then go whenever
+        // After the limit is lowered, usage may be far above it. An entry is then admitted whenever
         // usage has reached a new low.
         let lowest = match self.lowest {
             Some((of, lowest)) if limit > of.saturating_add(of / SWAY_SHARE) => (limit, lowest),
@@ -279,9 +279,9 @@ impl Eviction {
     }
 }
 
-/// The side of every member.
+/// Methods that every member uses.
 impl Eviction {
-    /// On each tick.
+    /// Called on each tick. Replicates the leader's policy, and reports and ages key usage.
     pub(crate) fn on_tick(&mut self, on: &Local, writes: &mut Writes) {
         // The leader makes the policy in its own settings the cluster's policy, unless the last
         // leader's settings had the same one. So a policy chosen with CONFIG SET outlasts restarts
@@ -320,14 +320,15 @@ impl Eviction {
         }
     }
 
-    /// The lane has made a larger table of `old`.
+    /// Replaces the usage table `old` with the larger copy that a worker thread has built.
     pub(crate) fn usage_grown(&mut self, on: &mut Local, grown: Usage, old: Arc<Usage>) {
         self.is_growing = false;
         on.machine.keyspace_mut().replace_usage(&old, grown);
         on.free(Box::new(old));
     }
 
-    /// Another member has answered `reads`, and its data take `bytes` of memory.
+    /// Records another member's report of the keys read there (`reads`) and its data size
+    /// (`bytes`).
     pub(crate) fn usage_told(&mut self, on: &Local, applied: Index, bytes: u64, reads: &[u8]) {
         on.keyspace().usage().into_iter().for_each(|usage| usage.hear(reads));
         let heard_at = on.now();
@@ -339,7 +340,8 @@ impl Eviction {
     }
 }
 
-/// The arguments of EVICTION.SET for this node's own policy. A shard has the root's.
+/// Returns the arguments of EVICTION.SET if this node's configured policy must be stored. A shard
+/// never stores one, because it uses the root group's policy.
 fn policy_to_store(on: &Local) -> Option<[&'static str; 4]> {
     let own = on.keyspace().eviction_to_store(on.settings.eviction_policy);
     own.filter(|_| on.machine.catalog().ownership().is_none())

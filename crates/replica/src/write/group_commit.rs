@@ -21,26 +21,26 @@ use quorate_env::clock::{Clock, Sleep};
 
 /// The longest that a write waits for others.
 const GATHER_TIME: Duration = Duration::from_millis(3);
-/// The wait for answered clients ends when all but one in this many are back.
+/// The wait for clients to write again ends when at most 1/`STRAGGLERS` of them are missing.
 const STRAGGLERS: usize = 8;
-/// The most entries that go without waiting, if answered clients never return.
+/// The maximum number of consecutive entries that skip the wait for clients to write again.
 const UNAWAITED_MAX: u32 = 255;
 
-/// Whether the next entry still gathers.
+/// Decides whether the next entry should wait for more commands.
 #[derive(Default)]
 pub(crate) struct GroupCommit {
     timer: Option<Sleep>,
     is_over: bool,
     returning: Option<Returning>,
-    /// How many more entries will go without waiting for answered clients to return.
+    /// How many more entries skip the wait for answered clients to write again.
     unawaited: u32,
-    /// The value of `unawaited` after the next wait in vain.
+    /// The backoff for `unawaited`. It doubles when a wait times out, and halves when one succeeds.
     unawaited_next: u32,
 }
 
-/// Answered clients that may write again.
+/// A wait for the clients that have just received replies to send their next writes.
 struct Returning {
-    /// The number of commands when most of them are back.
+    /// The number of accumulated commands that ends the wait.
     expected: usize,
     until: Mono,
     timer: Option<Sleep>,
@@ -59,8 +59,8 @@ impl GroupCommit {
         self.returning = Some(Returning { expected, until, timer: None });
     }
 
-    /// True while the `gathered` commands should wait for more. Then `cx` is woken when the time is
-    /// over.
+    /// Returns whether the `gathered` commands should wait for more, given `on_its_way` commands in
+    /// flight. If so, `cx` is woken when the wait times out.
     pub(crate) fn goes_on(
         &mut self,
         gathered: usize,
@@ -94,7 +94,7 @@ impl GroupCommit {
         self.returning.as_ref().is_some_and(|returning| clock.now() < returning.until)
     }
 
-    /// The gathered commands were sent.
+    /// Resets the wait, because the accumulated commands have been proposed or forwarded.
     pub(crate) fn start_over(&mut self) {
         (self.timer, self.is_over, self.returning) = (None, false, None);
     }

@@ -38,8 +38,8 @@ impl Writes {
         self.push(|| on.now(), 1, write_in(&Pipeline::default()), put);
     }
 
-    /// On a leader, queues a write that makes one of its own settings the cluster's. `proposed_at`
-    /// prevents a repeat while the last such write may still be on its way.
+    /// On a leader, queues a write that replicates one of the leader's settings to the cluster.
+    /// `proposed_at` prevents a duplicate while the previous such write may still be in flight.
     pub(crate) fn push_setting(
         &mut self,
         on: &Local,
@@ -55,7 +55,7 @@ impl Writes {
     }
 }
 
-/// The rights under which the node itself writes.
+/// Returns the preconditions (ACL version) for the writes that the node itself generates.
 pub(super) fn own_rights(on: &Local) -> Conditions {
     Mark::of(on.keyspace(), &Pipeline::default()).conditions
 }
@@ -72,7 +72,7 @@ pub(super) fn put_own(
     entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
 }
 
-/// Numbers a write of a session that never reads.
+/// Registers a write in an internal session that never reads, and returns the write's waiter.
 pub(super) fn write_in(session: &Pipeline) -> Waiter {
     let Turn::Go(waiter) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")

@@ -36,7 +36,7 @@ use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
 struct Position {
-    /// This many writes of the batch come before it.
+    /// How many writes of the batch precede the read.
     writes: usize,
     needs: Needs,
 }
@@ -45,17 +45,17 @@ struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     Nothing,
-    /// Some of its keys are still cold after the writes before it.
+    /// A prefetch, because the preceding writes do not load all of the read's keys from disk.
     Keys,
-    /// It is wide, and a lane answers it.
+    /// A view of the state, because the read accesses many keys and runs on a worker thread.
     View,
 }
 
-/// The state at the place of a wide read.
+/// A view of the state at the position of a pipelined read that accesses many keys.
 #[derive(Debug)]
 pub(crate) struct PlacedView {
     pub(crate) view: Frozen,
-    /// The read.
+    /// The encoded read command.
     pub(crate) part: Vec<u8>,
 }
 
@@ -64,13 +64,13 @@ pub(crate) struct PlacedView {
 pub(crate) struct Placed {
     parts: Vec<u8>,
     places: Vec<Position>,
-    /// How long the longest may take.
+    /// The cost class of the most expensive read.
     pub(crate) cost: EntryCost,
     args: usize,
 }
 
 impl Placed {
-    /// Adds a read after `writes` writes, and after the reads that are there.
+    /// Adds a read that follows `writes` writes and all reads added so far.
     pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: Needs) {
         self.parts.extend_from_slice(part);
         let work = Work::of_parts(part);
@@ -91,7 +91,7 @@ impl Placed {
         self.parts.len()
     }
 
-    /// The reads, each as it was encoded.
+    /// Returns the encoded bytes of each read.
     pub(crate) fn cut(&self) -> Vec<&[u8]> {
         entry::requests(&self.parts).map(|(bytes, _)| bytes).collect()
     }
@@ -110,7 +110,7 @@ impl Placed {
     }
 }
 
-/// Placed reads, with the owner of the parts between which they are.
+/// The pipelined reads of a batch, and the owner that identifies the batch within its entry.
 pub(crate) type Interposed = (Owner, Arc<Placed>);
 
 /// Iterates over the placed reads while an entry is applied.
@@ -118,21 +118,21 @@ pub(crate) struct Visit<'a> {
     all: &'a [Interposed],
     /// The placed reads of the batch whose parts are being applied.
     current: Option<(Peekable<Iter<'a, Position>>, Parts<'a>)>,
-    /// The last read, if it needs a view.
+    /// The encoded read that `next` last returned, if that read needs a view of the state.
     wide: Option<&'a [u8]>,
     /// How many writes of the current batch are applied.
     writes: usize,
 }
 
 impl<'a> Visit<'a> {
-    /// At the beginning of an entry.
+    /// Creates an iterator positioned before the first part of an entry.
     pub(crate) fn new(all: &'a [Interposed]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
         visit.enter(Owner::Proposer);
         visit
     }
 
-    /// The parts that follow are `owner`'s.
+    /// Switches to the reads of `owner`'s batch, whose writes are applied next.
     pub(crate) fn enter(&mut self, owner: Owner) {
         self.writes = 0;
         let found = self.all.iter().find(|(of, _)| *of == owner);
@@ -141,7 +141,7 @@ impl<'a> Visit<'a> {
         });
     }
 
-    /// A write was applied.
+    /// Advances the position past one applied write.
     pub(crate) fn pass(&mut self) {
         self.writes += 1;
     }
@@ -167,7 +167,7 @@ impl<'a> Visit<'a> {
         Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
-    /// The reader of the read that `next` last returned.
+    /// Returns the decoder of the read that `next` last returned.
     pub(crate) fn parts(&self) -> &Parts<'a> {
         let Some((_, parts)) = &self.current else { unreachable!("no read was returned") };
         parts
@@ -179,7 +179,7 @@ impl<'a> Visit<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Warmed {
     keys: BTreeSet<u64>,
-    /// How far the batch was scanned.
+    /// The byte offset up to which the batch has been scanned.
     end: usize,
 }
 
@@ -204,7 +204,7 @@ fn hash(db: u8, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, u64::from(db))
 }
 
-/// Visits the commands of `parts`, those inside of transactions, too.
+/// Calls `visit` for each command in `parts`, including the commands inside transactions.
 pub(crate) fn each_command(parts: &[u8], mut visit: impl FnMut(&Command, Args<'_>)) {
     let mut parts = Parts::bare(parts, Vec::new());
     while let Ok(Some(part)) = parts.next() {

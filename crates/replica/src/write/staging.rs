@@ -39,7 +39,7 @@ use crate::session::{Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
 
-/// The most times that one step is sent. A change of leaders makes one attempt fail.
+/// The maximum number of times that a step is submitted. A leader change fails one attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A client's command.
@@ -52,7 +52,7 @@ struct Request {
     since: Mono,
 }
 
-/// What a build waits for.
+/// The step of a staged command whose result is awaited.
 enum Step {
     Begin,
     Plan,
@@ -65,7 +65,7 @@ enum Step {
 struct Build {
     request: Request,
     step: Step,
-    /// The answer to STAGE.BEGIN, which is also its revision.
+    /// The ID of the staged value: the reply to STAGE.BEGIN, which is also that write's revision.
     object: Option<u64>,
     /// Receives the answers to the steps.
     session: Pipeline,
@@ -76,16 +76,17 @@ struct Build {
 
 #[derive(Default)]
 pub(crate) struct Staging {
-    /// Commands whose sources are read from the disk to learn their sizes, by number.
+    /// Commands whose source keys are being read from disk to learn their sizes, by job number.
     measuring: BTreeMap<u64, Request>,
-    /// The last of those numbers.
+    /// The last job number that was used in `measuring`.
     measured: u64,
     waiting: VecDeque<(Place, Request)>,
     build: Option<Box<Build>>,
-    /// These commands need no plan, so they do not wait for the build or for each other.
+    /// The running FT.DROPINDEX commands. They need no plan, so they wait neither for `build` nor
+    /// for each other.
     index_drops: Vec<IndexDrop>,
-    /// Has the build and the waiting commands of all members of the process, so that a shard with
-    /// many can't keep another one waiting.
+    /// A FIFO queue of the running and waiting staged commands of all replicas in this process, so
+    /// that a shard with many such commands can't starve another shard.
     pub(crate) staged: Line,
 }
 
@@ -123,7 +124,7 @@ pub(crate) fn refusal_unstaged(
 }
 
 impl Staging {
-    /// True when no client waits here.
+    /// Returns whether no command is being staged or waiting to be staged.
     pub(crate) fn is_idle(&self) -> bool {
         self.build.is_none()
             && self.waiting.is_empty()
@@ -164,7 +165,7 @@ impl Staging {
         on.read_elsewhere(move || Job::SourcesRead(number, fetch.run().into()));
     }
 
-    /// The records of a command's sources come back from the lane.
+    /// Caches the source records that a worker thread has read, and routes command `number`.
     pub(crate) fn sources_read(
         &mut self,
         on: &mut Local,
@@ -186,7 +187,7 @@ impl Staging {
         }
     }
 
-    /// Sends the next step, if the last one is answered.
+    /// Submits the next step of each staged command whose previous step has completed.
     pub(crate) fn advance(&mut self, on: &mut Local, writes: &mut Writes, cx: &mut Context<'_>) {
         for mut index_drop in std::mem::take(&mut self.index_drops) {
             match index_drop.poll(on, writes, cx) {
@@ -205,7 +206,7 @@ impl Staging {
                 };
                 self.step_answered(on, writes, build, answer);
             } else {
-                // If another member is first, the turn of the next tick tries again.
+                // If another replica is first in the queue, the next tick checks again.
                 let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
                 let Some((first, request)) = next else { return };
                 let (step, session, cancelled) = (Step::Begin, Pipeline::default(), Arc::default());
@@ -220,7 +221,7 @@ impl Staging {
                 };
                 self.send_step(on, writes, Box::new(build));
             }
-            // The commands behind an answered one may go on.
+            // Wake the event loop, because commands queued after an answered one can now proceed.
             cx.waker().wake_by_ref();
         }
     }
@@ -235,8 +236,8 @@ impl Staging {
         match (answer, std::mem::replace(&mut build.step, Step::Plan)) {
             (Ok(Reply::Int(object)), Step::Begin) => self.plan(on, build, object.cast_unsigned()),
             (Ok(Reply::Ok), Step::Put(mut plan)) => {
-                // Free the piece off the loop: freeing a large block makes the allocator merge the
-                // millions of small blocks that the plan has left in the same arena.
+                // Free the piece on a worker thread: freeing a large block makes the allocator
+                // merge the millions of small blocks that the plan has left in the same arena.
                 on.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(on, writes, build, plan);
             }
@@ -268,7 +269,7 @@ impl Staging {
             _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
                 return self.send_step(on, writes, build);
             }
-            // No key has changed, whatever becomes of this step.
+            // No key has changed, whether or not this step is eventually applied.
             (Error::Unknown { .. }, _) => on.no_leader(),
             (error, _) => error,
         };
@@ -276,7 +277,8 @@ impl Staging {
         on.answer(request.waiter, Err(error));
     }
 
-    /// Starts the plan. STAGE.BEGIN is applied here, so the state is recent.
+    /// Starts computing the plan on a worker thread. This node has applied STAGE.BEGIN, so its
+    /// state is recent enough.
     fn plan(&mut self, on: &Local, mut build: Box<Build>, object: u64) {
         build.object = Some(object);
         let command = (build.request.db, build.request.spec, build.request.args.clone());
@@ -286,7 +288,7 @@ impl Staging {
         self.build = Some(build);
     }
 
-    /// The plan for `object` comes back from the lane.
+    /// Handles the plan that a worker thread has computed for the staged value `object`.
     pub(crate) fn planned(
         &mut self,
         on: &mut Local,
@@ -358,7 +360,7 @@ impl Staging {
         }
     }
 
-    /// This node has stopped.
+    /// Fails all running and waiting staged commands, because this node has stopped.
     pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
@@ -402,7 +404,8 @@ impl Build {
         self.give_up(on, writes).push(on, writes);
     }
 
-    /// Has the pieces removed. Nobody waits for that: if it fails, housekeeping finds them later.
+    /// Cancels staging, and submits STAGE.DROP to delete the pieces written so far. Nobody waits
+    /// for that write: if it fails, housekeeping deletes the pieces later.
     fn give_up(self, on: &Local, writes: &mut Writes) -> Request {
         self.cancelled.store(true, Ordering::Relaxed);
         on.free(Box::new(self.step));

@@ -1,6 +1,7 @@
-//! Fails the writes that have waited too long. A blocking pop outlasts the other writes of its
-//! batch, because an element that is popped after the pop has timed out would be lost. So does the
-//! write of a worker, which would abandon its job after an error.
+//! Fails the writes that have waited too long. A blocking pop has a longer timeout than the other
+//! writes of its batch, because an element that is popped after the pop has timed out would be
+//! lost. So does the write of a job queue worker, because the worker would abandon its job after an
+//! error.
 
 use std::sync::Arc;
 
@@ -33,8 +34,8 @@ impl Writes {
             let error = unsent_error(on);
             answer_lost(on, lost, &error);
         }
-        // A write that may have been proposed gets the full wait, because a leader may still commit
-        // it.
+        // A write that may have been proposed gets the longer timeout, because a leader may still
+        // commit it.
         let patience = on.long_patience();
         let overdue = |since: Mono| now.since(since) > patience;
         if planted::is(Planted::ForwardRetried) {
@@ -55,7 +56,7 @@ impl Writes {
             if keep_awaited(on, batch, (proposed.since, &mut proposed.has_timed_out), &mut late) {
                 continue;
             }
-            // The entry keeps its place in the queue: it may still be applied.
+            // The entry stays in the queue, because it may still be applied.
             let waiters = std::mem::take(&mut proposed.waiters);
             late.push(Lost { waiters, placed: proposed.placed.take() });
         }
@@ -83,8 +84,9 @@ impl Writes {
     }
 }
 
-/// Moves the waiters of an overdue batch to `late`, except for the pops and the commands of workers
-/// whose outcome the node still awaits. Returns false, and moves nothing, if there are none.
+/// Moves the waiters of an overdue batch to `late`, except for the pops and the commands of job
+/// queue workers whose outcome the node still awaits. Returns false, and moves nothing, if there
+/// are none.
 fn keep_awaited(
     on: &Local,
     (waiters, placed): (&mut [Waiter], &Option<Arc<Placed>>),

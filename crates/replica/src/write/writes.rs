@@ -23,7 +23,8 @@ const SILENT: &str = quorate_api::error::LEADER_SILENT;
 const BROKEN: &str = "the connection to the leader was interrupted; retry";
 
 impl Writes {
-    /// On each tick: refuses the writes that wait for a script, if it `ran` for too long.
+    /// Called on each tick. Rejects the writes that wait for a script, if the script's running time
+    /// `ran` exceeds the busy threshold.
     pub(crate) fn refuse_if_busy(&mut self, on: &mut Local, ran: Option<Duration>) {
         let threshold = on.settings.busy_reply_threshold;
         if !threshold.is_zero() && ran.is_some_and(|ran| ran > threshold) {
@@ -31,30 +32,32 @@ impl Writes {
         }
     }
 
-    /// Refuses all writes that are not proposed, because of a script.
+    /// Rejects all writes that are not proposed yet, because a slow script is blocking them.
     pub(crate) fn refuse_as_busy(&mut self, on: &mut Local) {
         self.refuse_open(on, &Error::busy());
         refuse(on, self.take_inbound(), Refusal::Script);
     }
 
-    /// True while the next batch should gather more.
+    /// Returns whether the next batch should wait for more commands before it is sent.
     pub(crate) fn gathers_on(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.gathered(), self.on_their_way());
         let clock = &*on.env.clock;
         !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
     }
 
-    /// Nothing can be written: say so at once instead of letting clients wait. Reads go on.
+    /// Rejects all pending writes immediately, because the disk is full. Reads are still served.
     pub(crate) fn refuse_full(&mut self, on: &mut Local) -> bool {
         let any = self.refuse_open(on, &Error::not_applied(FULL)) | !self.inbound.is_empty();
         refuse(on, self.take_inbound(), Refusal::Full);
         any
     }
 
-    /// A leader without space refuses the writes that may grow the data. None of them was proposed.
+    /// Rejects the unproposed writes that may grow the data, if the leader or a majority is low on
+    /// disk space.
     ///
     /// A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
-    /// growth ends early, and the rest is for deletions, expiry and FLUSHALL.
+    /// growth is rejected early, and the remaining space is reserved for deletions, expiry and
+    /// FLUSHALL.
     pub(crate) fn refuse_growth(&mut self, on: &mut Local) -> bool {
         if !on.is_disk_full() {
             return false;
@@ -90,7 +93,7 @@ impl Writes {
         answer_lost(on, sent.chain(self.proposed.drain(..).map(Lost::from)), &unknown);
     }
 
-    /// This node has stopped.
+    /// Fails all of this node's unanswered writes, because the node has stopped.
     pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
         while let Some(batch) = self.pop() {
             on.answer_all(batch.waiters, stopped);
@@ -103,8 +106,8 @@ impl Writes {
         }
     }
 
-    /// Tells the group commit how many clients were answered, and how long they waited. They may
-    /// write again.
+    /// Reports to the group commit that `answers` clients, waiting since `since`, have received
+    /// replies and may soon write again.
     pub(crate) fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
         self.group_commit.answered(self.gathered() + answers, now.since(since), now);
     }
@@ -127,8 +130,8 @@ impl Writes {
             }
         }
         let term = on.term();
-        // Batches that were sent to an earlier leader may come back, and must go first. A
-        // refusal, or the new leader's first entry, decides that.
+        // Batches sent to an earlier leader may need resending, and must precede newer batches.
+        // Wait until a rejection or the new leader's first entry decides their outcome.
         if self.any_sent(|sent| sent.term != term) || self.deposed_in == Some(term) {
             return false;
         }
@@ -160,7 +163,7 @@ impl Writes {
         any
     }
 
-    /// A member has forwarded writes to us.
+    /// Queues the batch that member `from` has forwarded to this node, or sends back a rejection.
     pub(crate) fn forwarded_to_us(
         &mut self,
         on: &Local,
@@ -189,7 +192,7 @@ impl Writes {
         on.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
 
-    /// The leader says that batch `number` was certainly not proposed.
+    /// Handles the leader's rejection of batch `number`, which was certainly not proposed.
     pub(crate) fn refused(&mut self, on: &mut Local, number: u64, why: Refusal) {
         let Some(mut sent) = self.remove_sent(number) else { return };
         let error = match why {
@@ -219,8 +222,8 @@ impl Writes {
         answer_lost(on, [sent.batch], &error);
     }
 
-    /// An entry of `term` is applied, so no entry of an older term can follow. Older batches that
-    /// were not applied never will be.
+    /// Resends or fails the batches of terms before `term`. An entry of `term` is being applied, so
+    /// those batches can never be applied.
     pub(crate) fn settle_older_than(&mut self, on: &mut Local, term: Term) {
         let error = Error::not_applied("leadership changed before this write was committed");
         // This node still has the batches that it proposed or forwarded, and sends them to the next
@@ -254,9 +257,9 @@ impl Writes {
         answer_lost(on, suspects, &Error::not_applied(SILENT));
     }
 
-    /// True if the leader died or hung while it had this batch. A leader that hands over does not
-    /// count, because it sends heartbeats to the end. Nor does a leader that had already missed a
-    /// heartbeat when the batch was sent: the batch was not the cause.
+    /// True if the leader died or hung while it had this batch. A leader that transfers leadership
+    /// does not count, because it sends heartbeats to the end. Nor does a leader that had already
+    /// missed a heartbeat when the batch was sent: the batch was not the cause.
     fn fell_silent_over(&self, on: &Local, sent: &Sent) -> bool {
         let pace = on.settings.pace;
         self.heard_at.get(&sent.leader).is_some_and(|at| {
@@ -265,7 +268,8 @@ impl Writes {
         })
     }
 
-    /// Leadership is lost. Forwarded batches that were not proposed go back to their members.
+    /// After losing leadership, rejects the unproposed forwarded batches, so that their senders
+    /// retry.
     pub(crate) fn give_back_inbound(&mut self, on: &mut Local) {
         if planted::is(Planted::LostLeadIsNotApplied) {
             let mut lost = Vec::new();
@@ -278,8 +282,8 @@ impl Writes {
     }
 }
 
-/// Answers the waiters of lost batches. Writes get `error`. Reads run alone, unless a later
-/// write of their session has overtaken them.
+/// Replies to the waiters of lost batches. Writes fail with `error`. Pipelined reads are requeued
+/// to run on their own, unless a later write of their session has overtaken them.
 pub(crate) fn answer_lost(
     on: &mut Local,
     lost: impl IntoIterator<Item = impl Into<Lost>>,

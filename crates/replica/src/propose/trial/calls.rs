@@ -21,19 +21,19 @@ use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ScriptBudget;
 use crate::scripts::context::{Called, ScriptContext};
 
-/// On a lane, a script's calls check for a kill only after this many records of work, so that a
-/// short script does not take the kill meant for a long one behind it.
+/// On a worker thread, a script's calls check for SCRIPT KILL only after this many records of work,
+/// so that a short script does not consume a kill meant for a later, slow script.
 const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 
 /// The space that a script has left in its entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct EntrySpace {
     pub(super) bytes: usize,
-    /// The highest position of a command.
+    /// The limit on a command's position within the entry.
     pub(super) position: u64,
 }
 
-/// The commands of one part that have changed something.
+/// Executes the commands of one part, and collects the commands that changed the data.
 pub(super) struct Calls<'t> {
     pub(super) keyspace: &'t mut Keyspace,
     pub(super) out: Vec<u8>,
@@ -41,7 +41,7 @@ pub(super) struct Calls<'t> {
     args: usize,
     /// The part has called a write command that is not internal, even if it changed nothing.
     pub(super) has_written: bool,
-    /// It has changed something with a command that may grow the data.
+    /// The part has changed the data with a command that may grow it.
     pub(super) grows: bool,
     /// The budget of each read.
     budget: Budget,
@@ -52,7 +52,7 @@ pub(super) struct Calls<'t> {
     /// The SHA1 and the body of the last script, while it is certainly still stored. Most entries
     /// call one script many times.
     last_script: Option<([u8; SHA_DIGITS], Bytes)>,
-    /// Reused memory.
+    /// A reusable buffer for the byte ranges of a command's arguments.
     spans: Vec<Span>,
     /// The number of calls so far, which gives each call its own random numbers.
     draws: u64,
@@ -77,7 +77,7 @@ impl<'t> Calls<'t> {
         }
     }
 
-    /// Carries out a command on keys.
+    /// Executes a keyspace command, and records it for the entry if it changed the data.
     pub(super) fn call(
         &mut self,
         db: u8,
@@ -104,7 +104,7 @@ impl<'t> Calls<'t> {
         (self.has_written, self.grows) = (false, false);
     }
 
-    /// The body of the script `sha`, which counts as used.
+    /// Returns the body of the script `sha`, and marks the script as recently used.
     pub(super) fn use_script(&mut self, db: u8, sha: &[u8]) -> Result<Option<Bytes>, Halted> {
         if let Some((_, body)) = self.last_script.as_ref().filter(|(last, _)| last == sha) {
             return Ok(Some(body.clone()));
@@ -118,7 +118,7 @@ impl<'t> Calls<'t> {
         Ok(Some(body))
     }
 
-    /// True if `body` is known to be stored, and to count as used.
+    /// Returns whether `body` is known to be stored and marked as recently used.
     pub(super) fn is_last_script(&self, body: &[u8]) -> bool {
         self.last_script.as_ref().is_some_and(|(_, last)| last == body)
     }
@@ -152,8 +152,8 @@ impl<'t> Calls<'t> {
         self.keyspace.keep_reply(reply_size::bytes_of(&reply)).map(|()| reply)
     }
 
-    /// Carries out a command that [`entry::put_words`] has put at the end of `out`, from `start`
-    /// on, and takes it back if it has changed nothing.
+    /// Executes the command that [`entry::put_words`] has appended to `out` at offset `start`.
+    /// Removes the command from `out` again if it changed nothing.
     fn carry_out(
         &mut self,
         (start, db): (usize, u8),
@@ -213,12 +213,12 @@ impl<'t> Calls<'t> {
         Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
     }
 
-    /// True when the collected commands have too many arguments to be applied on the loop.
+    /// True when the collected commands have too many arguments to be applied on the event loop.
     pub(super) fn is_long(&self) -> bool {
         self.args > entry::LONG_ARGS
     }
 
-    /// Counts a message, which waits for its entry; false if there is no space for it.
+    /// Counts a Pub/Sub message against the entry's size limit. Returns false if it does not fit.
     fn publish(&mut self, message: &Message) -> bool {
         let bytes = message.weight();
         self.published_bytes += bytes;
@@ -233,14 +233,15 @@ impl<'t> Calls<'t> {
     }
 }
 
-/// A script's way to the state.
+/// The host interface through which a running script calls commands.
 pub(super) struct Caller<'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
     around: ScriptContext,
     inputs: &'c Inputs<'c>,
-    /// `None` on a lane.
+    /// The script's work budget on the event loop. `None` on a worker thread.
     budget: Option<ScriptBudget<'c>>,
-    /// On a lane: the work count beyond which the next call checks whether the script must stop.
+    /// On a worker thread: the work count beyond which the next call checks whether the script must
+    /// stop.
     asks_at: u64,
     pub(super) why: Option<Halted>,
 }
@@ -258,9 +259,9 @@ impl<'c, 't> Caller<'c, 't> {
 }
 
 impl Inputs<'_> {
-    /// Halts a script that was killed, or whose entry nobody wants any more.
+    /// Halts the script if it was killed or the leader has abandoned the trial.
     fn unless_ended(&self) -> Result<(), Halt> {
-        // Stop the whole trial. After a kill it would go on to other scripts, which may be endless.
+        // Stop the whole trial. A mere kill would continue with other scripts, which may never end.
         if self.is_given_up.load(Ordering::Relaxed) {
             return Err(Halt::TooLong);
         }

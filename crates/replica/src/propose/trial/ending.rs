@@ -12,7 +12,7 @@ use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ENTRY_RECORDS;
 
 /// From this cluster format on, an entry may end within a forwarded batch. An older member would
-/// take the first part of its batch for the whole.
+/// mistake the first half of its batch for the whole batch.
 pub(crate) const SPLIT_FORMAT: u64 = 4;
 
 /// A trial on a worker thread starts no further request after this time, because all other writes
@@ -28,9 +28,9 @@ const BEHIND_A_REFUSAL: &str = "TRYAGAIN nothing was changed: a write that was s
 pub(super) struct Origin {
     node: NodeId,
     forward: u64,
-    /// Where the part that announces it is in the entry.
+    /// The byte range of the batch's origin marker in the entry.
     bytes: [usize; 2],
-    /// The numbers of its first request, and of the one after its last.
+    /// The half-open range of the batch's request indexes in the entry.
     requests: [usize; 2],
 }
 
@@ -55,8 +55,8 @@ impl Run<'_, '_, '_, '_> {
         }
     }
 
-    /// Takes back what was added to the entry. The layer keeps its writes, so no part may run after
-    /// this.
+    /// Truncates the entry to the point `to`. The trial's temporary state keeps the removed writes,
+    /// so no part may execute afterwards.
     pub(super) fn go_back(&mut self, to: Ending) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
@@ -82,7 +82,7 @@ impl Run<'_, '_, '_, '_> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
-    /// Like `mark_ending`, before the request at byte `taken` of the input. Ends the entry here if
+    /// Like `mark_ending`, for the request at byte `taken` of the input. Ends the entry here if
     /// scripts have made it large or have run for a long time, because that delays all clients.
     pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Break> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
@@ -97,13 +97,13 @@ impl Run<'_, '_, '_, '_> {
         if is_large || is_long { Err(Break::Ends(ending)) } else { Ok(()) }
     }
 
-    /// Handles a part that has run and does not fit. The entry ends before it if it can; only a
-    /// first part gets the `refusal`.
+    /// Handles a part that has executed but does not fit. The entry ends before that part if
+    /// possible, so only a first part is rejected with `refusal`.
     pub(super) fn does_not_fit(&self, refusal: Reply) -> Break {
         self.ending.map_or(Break::Refused(refusal), Break::Ends)
     }
 
-    /// Ends the entry as soon as it may, without running another part.
+    /// Ends the entry at the earliest permitted point, without executing another part.
     pub(super) fn end_after_refusal(&mut self, parts: &mut Parts<'_>) -> Break {
         while self.owed() > 0 {
             match parts.next() {

@@ -27,13 +27,13 @@ impl From<ReplyError> for Halted {
     }
 }
 
-/// Why Lua was stopped. If `caller` stopped it, the caller's own reason is the more precise one.
+/// Returns why Lua was halted, preferring the more precise reason that `caller` has recorded.
 fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
     caller.why.take().unwrap_or_else(|| reply_to(halt).map_or_else(Halted::Failed, Halted::Refused))
 }
 
 impl<'c, 't> Run<'_, '_, 'c, 't> {
-    /// Carries out a command with the flag `TRIED`.
+    /// Executes a command that needs Lua, which the flag `TRIED` indicates.
     pub(super) fn with_lua(
         &mut self,
         db: u8,
@@ -70,7 +70,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         Caller::new(self.calls, around, self.inputs)
     }
 
-    /// EVAL, FCALL and their variants.
+    /// Executes EVAL, FCALL or one of their variants.
     fn call(
         &mut self,
         db: u8,
@@ -94,7 +94,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         ran.map_err(|halt| why(halt, &mut caller))
     }
 
-    /// As [`Wanted::find`]. A script counts as used, and one that is new is kept.
+    /// Like [`Wanted::find`], but also marks a script as recently used, and stores a new script.
     fn find<'a>(&mut self, db: u8, spec: &Spec, wanted: Wanted<'a>) -> Result<Code<'a>, Halted> {
         match wanted {
             Wanted::Sha(sha) => {
@@ -108,7 +108,7 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         Ok(wanted.find(self.calls.borrow().keyspace.code())??)
     }
 
-    /// Keeps a script if it compiles. The reply is its SHA1.
+    /// Stores a script if it compiles, and replies with its SHA1.
     fn keep_script(
         &mut self,
         db: u8,
@@ -131,8 +131,8 @@ impl<'c, 't> Run<'_, '_, 'c, 't> {
         Ok(Reply::bulk(&sha))
     }
 
-    /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with
-    /// the functions that it has registered here.
+    /// Executes FUNCTION.LOAD or FUNCTION.RESTORE, whose arguments are `policy [code ...]`. The
+    /// entry records each library with the functions that the library registered on the leader.
     fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Halted> {
         let policy = if args.at(1) == functions::REPEAT {
             let stored = self.calls.borrow().keyspace.code().libraries()?;

@@ -17,20 +17,20 @@ pub(super) fn too_large() -> Reply {
 }
 
 impl Run<'_, '_, '_, '_> {
-    /// True when the data and the parts so far have reached the limit.
+    /// Returns whether the data, including the trial's writes so far, has reached the limit.
     pub(super) fn is_full(&self) -> bool {
         let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
         self.growth >= below_limit.saturating_add(self.evictable())
     }
 
-    /// True if the parts without scripts need no trial: they fit behind those that have run.
+    /// Returns whether the remaining parts without scripts are sure to fit, and so need no trial.
     pub(super) fn rest_fits(&self) -> bool {
         let free = self.inputs.space.below_limit.saturating_sub(self.growth);
         self.inputs.known.is_some_and(|known| known.growth <= free)
     }
 
-    /// The space from eviction that the present part may count on. It gets none if the entry has
-    /// grown the data and can end before it: the part can then wait for eviction instead.
+    /// Returns the bytes that the current part may expect eviction to free. This is 0 if the entry
+    /// has grown the data and can end before the part, which can then wait for eviction instead.
     fn evictable(&self) -> u64 {
         if self.ending.is_some() && self.growth > 0 { 0 } else { self.inputs.space.evictable }
     }
@@ -77,12 +77,13 @@ impl Run<'_, '_, '_, '_> {
         ending.map_or(Ok(Some(refusal)), |ending| Err(Break::Ends(ending)))
     }
 
-    /// The present part has run. `grows`: one of its commands may grow the data.
+    /// Checks that the part that has just executed did not grow the data too much. `grows` is true
+    /// if one of its commands may grow the data.
     pub(super) fn check_growth(&mut self, work: Work, grows: bool) -> Result<(), Break> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
-        // A worker that frees more than it adds must not be refused. Finding that out takes a pass
-        // over all the entry's writes, so a part that can wait for an entry of its own waits.
+        // A job queue worker that frees more than it adds must not be rejected. Checking that needs
+        // a pass over all the entry's writes, so the part is deferred to its own entry if possible.
         if grows
             && !planted::is(Planted::CeilingIgnored)
             && growth > self.growth.max(growth_max)
@@ -94,7 +95,7 @@ impl Run<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// The present part has taken too much.
+    /// Ends the entry or rejects the current part, because that part has used too much memory.
     pub(super) fn out_of_memory(&self) -> Break {
         let why = self.inputs.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };

@@ -15,23 +15,23 @@ use crate::tickets::waiting::{Place, Ticket, Waiting};
 #[derive(Debug)]
 pub(crate) struct Blocked {
     pub(crate) waiting: Arc<Waiting>,
-    /// The places that have elements before the entry.
+    /// The awaited keys that already have elements before the entry.
     pub(crate) supplied: Vec<Place>,
-    /// Whether attempts may follow other parts. If not, the entry ends where the first client could
-    /// be served.
+    /// Whether retries of blocked commands may follow other parts. If not, the entry ends where the
+    /// first blocked client could be served.
     pub(crate) may_carry: bool,
 }
 
-/// What an entry does for blocked clients.
+/// Describes which blocked clients an entry serves.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
-    /// The tickets whose attempts it has behind other parts.
+    /// The tickets of the blocked commands that the entry retries after other parts.
     pub(crate) carried: Vec<u64>,
     /// The entry ends at a point where another client could be served.
     pub(crate) has_left: bool,
-    /// The ticket of that client, if its attempt has run and did not fit.
+    /// The ticket of the first unserved client, if its retry was executed and did not fit.
     pub(crate) unfit: Option<u64>,
-    /// It refuses a client for lack of memory.
+    /// The entry rejects a blocked command because memory is insufficient.
     pub(crate) has_refused: bool,
 }
 
@@ -42,8 +42,8 @@ impl Blocked {
 }
 
 impl<'c> Run<'_, '_, 'c, '_> {
-    /// Serves all clients that can be served after `request`, the oldest first. If an attempt does
-    /// not fit, the entry ends, so that no later write takes that client's element.
+    /// Retries all blocked commands that can be served after `request`, the oldest first. If a
+    /// retry does not fit, the entry ends, so that no later write takes that client's element.
     pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Break> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
@@ -72,8 +72,8 @@ impl<'c> Run<'_, '_, 'c, '_> {
             && self.carrier.as_mut().is_some_and(|carrier| carrier.admit(ticket))
     }
 
-    /// Runs the attempt for a ticket. False if it has found nothing: the client still waits, and a
-    /// later push in this entry would pass it over.
+    /// Retries the blocked command `ticket`. Returns false if it found nothing: the client is still
+    /// blocked, and a later push in this entry would skip that client.
     fn attempt(
         &mut self,
         behind: &Request<'_>,
@@ -97,7 +97,7 @@ impl<'c> Run<'_, '_, 'c, '_> {
                 Ok(false)
             }
             Err(stop) => {
-                // Take the attempt out, even if the entry can't end before it.
+                // Remove the retry from the entry, even if the entry can't end before the retry.
                 self.go_back(before);
                 self.served.unfit = Some(number);
                 Err(stop)

@@ -144,7 +144,7 @@ impl Play {
         self.make_on(None, parts, killed)
     }
 
-    /// The same, on the loop where its clock is given.
+    /// Like `make`, but runs the trial as on the event loop if `clock` is given.
     fn make_on(
         &mut self,
         clock: Option<&dyn Clock>,

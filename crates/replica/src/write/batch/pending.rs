@@ -22,19 +22,20 @@ use crate::write::group_commit::GroupCommit;
 use crate::write::origins::Origins;
 use crate::write::placed::{Interposed, Placed};
 
-/// The most forwarded bytes in one entry. The first batch is always taken.
+/// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// If this node's own batch and the first forwarded batch together exceed this size, they go into
 /// separate entries.
 const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
 
-/// The fewest bytes of a command in a transaction: its head, a name of three letters and an empty
-/// key, each with its length.
+/// The minimum encoded size of a command in a transaction: its header, a three-letter name and an
+/// empty key, each with its length.
 const COMMAND_BYTES_MIN: usize = 9;
-/// The most commands of one batch: it is closed after the transaction that makes it large.
+/// The maximum number of commands in a batch. The transaction that fills a batch may overshoot the
+/// target size.
 const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
-// An entry with more commands than there are positions would stop every replica for good.
+// An entry with more than `ENTRY_COMMANDS_MAX` commands would stop every replica permanently.
 const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
 const _: () = assert!(
     BATCH_COMMANDS_MAX + INBOUND_BYTES_MAX / COMMAND_BYTES_MIN + ATTEMPTS_MAX < ENTRY_COMMANDS_MAX
@@ -43,36 +44,36 @@ const _: () = assert!(
 /// All writes of this node that are not answered yet.
 #[derive(Default)]
 pub(crate) struct Writes {
-    /// Not sent anywhere yet; the last one is open.
+    /// The batches that are neither proposed nor forwarded. New writes join the last batch.
     open: VecDeque<Batch>,
     pub(crate) inbound: Vec<Forwarded>,
     pub(crate) proposed: VecDeque<Proposed>,
     sent: BTreeMap<u64, Sent>,
-    /// The last forward taken from each member: an older one that comes late must not overtake it.
+    /// The number of the last batch accepted from each member. A late, older batch is rejected.
     taken: BTreeMap<NodeId, u64>,
     inbound_bytes: usize,
     /// The last entry had no space for the forwarded batches, so they take priority in the next
     /// one.
     is_their_turn: bool,
-    /// The next entry waits for a trial, because it may not fit into the free space.
+    /// The next entry may exceed the free memory, so it is waiting for a trial execution.
     pub(crate) needs_trial: bool,
     next_forward: u64,
     next_place: u64,
     spare: Vec<Vec<u8>>,
     pub(crate) group_commit: GroupCommit,
-    /// When each member last sent a message of Raft.
+    /// When this node last received a Raft message from each member.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
     /// The term whose leader has said, since the last tick, that it no longer leads. Forwarding
-    /// pauses, or it would be refused and retried at the speed of the network until the new term is
-    /// known.
+    /// pauses, or batches would be refused and retried at the speed of the network until the new
+    /// term is known.
     pub(crate) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
     pub(crate) origins: Origins,
 }
 
-/// The most bytes of forwarded writes that may wait on a leader. Each member's window normally
-/// keeps it far below this limit, but members of version 0.5.0 have no window.
+/// Returns the maximum size of the forwarded writes queued on a leader. Each member's admission
+/// window normally keeps the queue far smaller, but members of version 0.5.0 have no window.
 fn inbound_bytes_max(max_memory_bytes: u64) -> usize {
     let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
     share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
@@ -87,13 +88,13 @@ impl Writes {
         self.has_open() || !self.inbound.is_empty()
     }
 
-    /// How many commands wait to be sealed or forwarded next.
+    /// Returns how many commands are in the oldest unsent batch and in the batches from members.
     pub(crate) fn gathered(&self) -> usize {
         let own = self.open.front().map_or(0, |batch| batch.waiters.len());
         own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
     }
 
-    /// The batches of the next entry: their parts, and their work.
+    /// Iterates over the encoded parts and the estimated work of each batch of the next entry.
     fn next_batches(&self) -> impl Iterator<Item = (&[u8], Work)> {
         let (takes_own, count) = self.choose_next();
         let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
@@ -110,25 +111,25 @@ impl Writes {
         self.next_parts().map(<[u8]>::len).sum()
     }
 
-    /// The work of the next entry.
+    /// Returns the estimated work of the next entry.
     pub(crate) fn next_work(&self) -> Work {
         let mut all = Work::default();
         self.next_batches().for_each(|(_, work)| all.add(work));
         all
     }
 
-    /// Chooses for the next entry: whether it takes this node's oldest batch, and how many
-    /// forwarded ones.
+    /// Returns whether the next entry includes this node's oldest batch, and how many forwarded
+    /// batches it includes.
     fn choose_next(&self) -> (bool, usize) {
         let own = self.open.front().map_or(0, |batch| batch.parts.len());
         let first = self.inbound.first().map_or(0, |one| one.parts.len());
         let goes_first = self.inbound.first().is_some_and(|one| one.goes_first);
-        // If one entry has no space for both they take turns, so neither waits for long.
+        // If local and forwarded batches don't both fit, they alternate, so neither waits for long.
         let takes_own = !self.is_their_turn || first == 0;
         if takes_own && own > 0 && (goes_first || own + first > BOTH_BYTES_MAX) {
             return (true, 0);
         }
-        // The rest goes into the next entry.
+        // Forwarded batches that do not fit are left for a later entry.
         let mut work = Work::default();
         let fits = |(nth, one): &(usize, &Forwarded)| {
             let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
@@ -138,7 +139,7 @@ impl Writes {
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
     }
 
-    /// How many commands are on their way: in entries that are not applied, and at the leader.
+    /// Returns how many commands are in flight: proposed or forwarded, but not yet applied.
     pub(crate) fn on_their_way(&self) -> usize {
         self.proposed.iter().map(|one| one.answers).sum::<usize>()
             + self.sent.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
@@ -169,8 +170,8 @@ impl Writes {
         }
     }
 
-    /// Adds one part of `commands` commands. It reads the clock only when it opens a batch, because
-    /// that is expensive on this path.
+    /// Adds one part of `commands` commands. Calls `now` only when opening a batch, because reading
+    /// the clock is expensive on this path.
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,
@@ -191,7 +192,7 @@ impl Writes {
         batch.push(commands, waiter, encode);
     }
 
-    /// True when a read may be placed after the last write that came in.
+    /// Returns whether the newest batch can accept a pipelined read after its last write.
     pub(crate) fn takes_reads(&self) -> bool {
         if planted::is(Planted::ReadPlacedTooLate) && self.on_their_way() > 0 {
             return true;
@@ -199,7 +200,8 @@ impl Writes {
         self.open.back().is_some_and(|batch| !batch.is_complete())
     }
 
-    /// Places a read beside the last write. `keyspace` is given if keys may be cold.
+    /// Inserts a pipelined read next to the last write. `keyspace` is `Some` if keys may be on
+    /// disk.
     pub(crate) fn place(
         &mut self,
         side: Side,
@@ -213,7 +215,7 @@ impl Writes {
         {
             return lay(waiters, placed, side, waiter, part, true);
         }
-        // Without a batch the waiter is dropped, which answers.
+        // Without a batch, the waiter is dropped, and dropping a waiter replies to its client.
         let Some(batch) = self.open.back_mut() else { return };
         debug_assert_eq!(batch.sent_as, 0, "a read in a batch that was sent may miss later writes");
         let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
@@ -230,12 +232,12 @@ impl Writes {
         sent.next_back().map(|last| (&mut last.batch.waiters, &mut last.batch.placed))
     }
 
-    /// The reads of sessions here that are between the parts of the entry at `index`, which is of
-    /// `term`.
+    /// Returns the local clients' reads that execute between the writes of the entry with this
+    /// `index` and `term`.
     pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<Interposed> {
         let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
         let ours = ours.and_then(|one| one.placed.clone()).map(|it| (Owner::Proposer, it));
-        // A batch becomes an entry of the term in which it was sent, or none.
+        // A forwarded batch can only appear in an entry of the term in which it was sent.
         let sent = self.sent.iter().filter(|(_, sent)| sent.term == term);
         let sent = sent.filter_map(|(number, sent)| {
             let owner = Owner::Origin { node: own, forward: *number };
@@ -244,12 +246,12 @@ impl Writes {
         ours.into_iter().chain(sent).collect()
     }
 
-    /// The oldest batch that was not sent anywhere.
+    /// Removes the oldest batch that is neither proposed nor forwarded.
     pub(crate) fn pop(&mut self) -> Option<Batch> {
         self.open.pop_front()
     }
 
-    /// The oldest unsent batch, for the leader. A batch with many scripts is split.
+    /// Removes the oldest unsent batch in order to forward it. A batch with many scripts is split.
     pub(crate) fn pop_for_leader(&mut self) -> Option<Batch> {
         let mut batch = self.pop()?;
         if let Some(rest) = batch.split_scripts() {
@@ -279,8 +281,7 @@ impl Writes {
         growing
     }
 
-    /// Puts batch `number`, which was certainly not proposed, back to where it was among the
-    /// others.
+    /// Requeues batch `number`, which was certainly not proposed, at its original position.
     pub(crate) fn put_back(&mut self, mut batch: Batch, number: u64) {
         debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
         batch.sent_as = number;
@@ -293,7 +294,7 @@ impl Writes {
         );
     }
 
-    /// Notes a batch as sent.
+    /// Records a batch that has been forwarded to the leader.
     pub(crate) fn insert_sent(&mut self, number: u64, sent: Sent) {
         debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
         debug_assert!(
@@ -314,8 +315,8 @@ impl Writes {
         }
     }
 
-    /// Takes the `count` sent writes from `number` on, which an applied entry holds. The rest of
-    /// their batch goes on waiting, with its placed reads.
+    /// Removes the `count` forwarded writes that start at `number`, because an applied entry
+    /// contains them. The rest of their batch, including its pipelined reads, keeps waiting.
     pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Sent> {
         let (rest, before) = (number.wrapping_add(count), self.sent.len());
         self.split_sent(rest);
@@ -330,13 +331,13 @@ impl Writes {
         self.remove_sent(number)
     }
 
-    /// The batch, or the rest of one, that begins with the write `number`.
+    /// Removes the forwarded batch, or the remainder of a batch, that begins with write `number`.
     pub(crate) fn remove_sent(&mut self, number: u64) -> Option<Sent> {
         self.split_sent(number);
         self.sent.remove(&number)
     }
 
-    /// All sent batches for which `fits` holds, with their numbers.
+    /// Removes the forwarded batches for which `fits` is true, and returns them with their numbers.
     pub(crate) fn take_sent(
         &mut self,
         mut fits: impl FnMut(&mut Sent) -> bool,
@@ -344,8 +345,8 @@ impl Writes {
         self.sent.extract_if(.., |_, sent| fits(sent)).collect()
     }
 
-    /// Takes the batches that were sent before `applied` but not applied. The leader keeps their
-    /// order, so they were lost, and must not be sent again.
+    /// Removes the batches that precede `applied` but were not applied. The leader preserves the
+    /// order of batches, so these were lost, and resending them would reorder writes.
     pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
         let sent = self.take_sent(|sent| sent.batch.place < applied.place);
         let mut overtaken: Vec<_> = sent.into_iter().map(|(_, sent)| sent.batch).collect();
@@ -374,18 +375,18 @@ impl Writes {
         true
     }
 
-    /// True when no more may be taken in from members.
+    /// Returns whether the queue of batches forwarded by other members is full.
     pub(crate) fn inbound_is_full(&self, max_memory_bytes: u64) -> bool {
         self.inbound_bytes > inbound_bytes_max(max_memory_bytes)
     }
 
-    /// Everything members have sent that is not proposed.
+    /// Removes all batches that other members have forwarded and that are not proposed yet.
     pub(crate) fn take_inbound(&mut self) -> Vec<Forwarded> {
         self.inbound_bytes = 0;
         std::mem::take(&mut self.inbound)
     }
 
-    /// When the oldest batch came in.
+    /// Returns when the oldest unsent batch was created.
     pub(crate) fn oldest(&self) -> Option<Mono> {
         self.open.front().map(|batch| batch.since)
     }
@@ -394,7 +395,7 @@ impl Writes {
     pub(crate) fn number_forward(&mut self, epoch: u64, batch: &Batch) -> u64 {
         let first = self.next_forward + 1;
         self.next_forward += batch.writes() as u64;
-        // A restarted node must not take its predecessor's entries for its own.
+        // The epoch keeps a restarted node from mistaking earlier batches for its new batches.
         epoch.wrapping_add(first)
     }
 
@@ -403,14 +404,14 @@ impl Writes {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// The leader still has batch `number`: a script keeps it waiting.
+    /// Restarts the timeout of batch `number`, which the leader reports as waiting for a script.
     pub(crate) fn wait_on(&mut self, number: u64, now: Mono) {
         if let Some(sent) = self.sent.get_mut(&number) {
             sent.since = now;
         }
     }
 
-    /// The leader has executed the forwarded write `number` for so long.
+    /// Records that the leader took the time `took` to execute the forwarded write `number`.
     pub(crate) fn executed(&self, number: u64, took: Duration) {
         if let Some((first, sent)) = self.sent.range(..=number).next_back() {
             sent.batch.executed(usize::try_from(number - first).unwrap_or(usize::MAX), took);
@@ -423,8 +424,8 @@ impl Writes {
             || self.inbound.iter().any(|one| one.work.scripts > 0)
     }
 
-    /// Takes the oldest batch and what members have forwarded, for the next entry; `None` when
-    /// there is nothing.
+    /// Removes the local and forwarded batches for the next entry. Returns `None` if none is
+    /// queued.
     pub(crate) fn take_next(&mut self) -> Option<Taken> {
         if !self.has_any() {
             return None;
@@ -449,11 +450,12 @@ impl Writes {
         self.inbound = inbound;
     }
 
-    /// Puts back all writes of `taken` after the first `kept`, with which its entry ends.
+    /// Requeues the writes of `taken` after the first `kept`, because the entry was cut short
+    /// there.
     pub(crate) fn give_back_after(&mut self, taken: &mut Taken, kept: usize, now: Mono) {
         let own = taken.batch.writes();
-        // New writes join the rest of the batch. If it kept its old time, they would be overdue on
-        // arrival.
+        // New writes can join the remainder of the batch. With the old start time, they would time
+        // out on arrival.
         let batch = Batch { since: now, ..taken.batch.split_off(kept).unwrap_or_default() };
         let (mut left, mut inbound) = (kept.saturating_sub(own), Vec::new());
         for mut one in std::mem::take(&mut taken.inbound) {

@@ -15,7 +15,7 @@ fn call(line: &str) -> OwnedCall {
     OwnedCall::new(&line.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
-/// The part of a command, or of a transaction of several.
+/// Encodes one command, or a transaction of several commands, as a part.
 fn part(lines: &[&str]) -> Vec<u8> {
     let mut out = Vec::new();
     match lines {

@@ -149,7 +149,7 @@ fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
     assert!(writes.next_has_scripts());
 }
 
-/// Parts of a write each, as small as they can be, and a transaction of them.
+/// Encodes `commands` minimal writes, and `blocks` transactions of the maximum length.
 fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
     let call = |name: &str| OwnedCall::new([name, ""]).unwrap();
     let mut parts = Vec::new();
