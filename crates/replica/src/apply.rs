@@ -22,7 +22,7 @@ use quorate_env::Mono;
 use crate::apply::addressees::Addressees;
 use crate::apply::error::ApplyError;
 use crate::apply::long_entries::{Returned, apply_on_lane};
-use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
+use crate::apply::machine::{Answers, ClusterState, Machine, Output, Owner};
 use crate::apply::queue::{ApplyQueue, bytes_of};
 use crate::effects::{self, Changed, Effect, Stop};
 use crate::entry;
@@ -232,27 +232,27 @@ impl Replica {
         let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
             let waiter = match told {
-                Told::Batch(count) => return addressees.begin(writes, owner, count, began),
-                Told::Flushed(them) => return addressees.note_flushes(owner, entry.index, them),
-                Told::Wrote(revisions) => return addressees.note_author(owner, revisions),
-                Told::Took(took) => return addressees.note_time(owner, took),
+                Output::Batch(count) => return addressees.begin(writes, owner, count, began),
+                Output::Flushed(them) => return addressees.note_flushes(owner, entry.index, them),
+                Output::Wrote(revisions) => return addressees.note_author(owner, revisions),
+                Output::Took(took) => return addressees.note_time(owner, took),
                 _ => addressees.next(owner),
             };
             match (owner, told) {
-                (Owner::Ticket(ticket), Told::Answer(answer)) => attempted.push((ticket, answer)),
-                (_, Told::Answer(answer)) => {
+                (Owner::Ticket(ticket), Output::Answer(answer)) => attempted.push((ticket, answer)),
+                (_, Output::Answer(answer)) => {
                     if let Some(waiter) = waiter {
                         reads.served += u64::from(waiter.is_placed());
                         released.extend(waiter.answer(answer, index));
                     }
                 }
-                (_, Told::Everywhere(reply)) => {
+                (_, Output::Everywhere(reply)) => {
                     changes.get_or_insert_with(Vec::new).extend(waiter.map(|it| (it, reply)));
                 }
-                (_, Told::Waits { ticket, part }) => {
+                (_, Output::Waits { ticket, part }) => {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
-                (_, Told::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
+                (_, Output::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
                 _ => unreachable!("it is no answer"),
             }
             if let Owner::Origin { node, .. } = owner

@@ -17,13 +17,13 @@ use quorate_api::{Error, Reply};
 use quorate_consensus::{Committed, NodeId};
 
 use crate::apply::error::ApplyError;
-use crate::apply::machine::{Machine, Owner, Told};
+use crate::apply::machine::{Machine, Output, Owner};
 
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::session::{Stopwatch, bytes_of};
 use crate::write::batch::{Proposed, Writes};
-use crate::write::placed::Interposed;
+use crate::write::placed::BatchReads;
 
 /// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
 pub(super) fn apply_on_lane(
@@ -31,7 +31,7 @@ pub(super) fn apply_on_lane(
     writes: &Writes,
     copy: Machine,
     entry: Committed,
-    placed: Vec<Interposed>,
+    placed: Vec<BatchReads>,
 ) {
     tracing::debug!(index = entry.index.0, "a long entry");
     on.note_spent();
@@ -44,10 +44,10 @@ pub(super) fn apply_on_lane(
     on.jobs.run(&*on.lanes.long_entries, move || {
         let mut stopwatch = Stopwatch::start(&*clock);
         let applied = machine.apply(&entry, &placed, &mut |owner, told| {
-            if let Told::Answer(_) = told
+            if let Output::Answer(_) = told
                 && let Some(took) = stopwatch.lap()
             {
-                kept.push(owner, Told::Took(took));
+                kept.push(owner, Output::Took(took));
             }
             kept.push(owner, told);
         });
@@ -67,14 +67,14 @@ const LONG_BYTES: usize = 1024;
 pub(crate) struct Returned {
     pub(super) machine: Machine,
     pub(super) entry: Committed,
-    pub(super) answers: Vec<(Owner, Told)>,
+    pub(super) answers: Vec<(Owner, Output)>,
     pub(super) applied: Result<(), ApplyError>,
 }
 
 /// The replies of an entry that a worker thread applies. They stay in memory until the entry is
 /// complete, so only the replies for this node's clients are kept.
 struct KeptAnswers {
-    answers: Vec<(Owner, Told)>,
+    answers: Vec<(Owner, Output)>,
     node: NodeId,
     is_proposer: bool,
     /// The memory of the replies, without their long values.
@@ -101,18 +101,18 @@ impl KeptAnswers {
         }
     }
 
-    fn push(&mut self, owner: Owner, mut told: Told) {
+    fn push(&mut self, owner: Owner, mut told: Output) {
         let is_ours = match owner {
             Owner::Proposer => self.is_proposer,
             Owner::Origin { node, .. } => node == self.node,
             // The leader needs this answer to learn whether the client still waits.
             Owner::Ticket(_) => true,
         };
-        if let Told::Answer(Ok(reply)) = &mut told {
+        if let Output::Answer(Ok(reply)) = &mut told {
             if !is_ours {
                 *reply = Reply::Nil;
             } else if !self.keeps(reply) {
-                told = Told::Answer(Err(Error::unknown(
+                told = Output::Answer(Err(Error::unknown(
                     "the command was executed, but its reply was discarded because the node has \
                      reached its memory limit for replies; request less data at a time",
                 )));
@@ -164,8 +164,8 @@ mod tests {
     /// How many of these replies to blocked clients are kept on a node with so much memory.
     fn kept(max_memory_bytes: u64, replies: impl Iterator<Item = Reply>) -> usize {
         let mut kept = KeptAnswers::new(NodeId(1), false, max_memory_bytes);
-        replies.for_each(|reply| kept.push(Owner::Ticket(1), Told::Answer(Ok(reply))));
-        kept.answers.iter().filter(|(_, told)| matches!(told, Told::Answer(Ok(_)))).count()
+        replies.for_each(|reply| kept.push(Owner::Ticket(1), Output::Answer(Ok(reply))));
+        kept.answers.iter().filter(|(_, told)| matches!(told, Output::Answer(Ok(_)))).count()
     }
 
     #[test]

@@ -28,7 +28,7 @@ use crate::rights;
 use crate::shards::{Layout, ShardRecord};
 use crate::split::{Stage, Step};
 use crate::taken_over::TakenOver;
-use crate::write::placed::{Interposed, PlacedView, Visit};
+use crate::write::placed::{BatchReads, PlacedView, ReadCursor};
 
 /// Identifies the session that receives the reply to a part of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) enum Owner {
 
 /// A reply, or related information, that the state machine emits while it applies a part.
 #[derive(Debug)]
-pub(crate) enum Told {
+pub(crate) enum Output {
     Answer(Answer),
     /// A blocking command has found nothing, so its client blocks with the ID `ticket`. `part` is
     /// the command's byte range in the entry.
@@ -88,7 +88,7 @@ pub(crate) struct Unfinished {
 }
 
 /// Receives the answers of an entry, in order.
-pub(crate) type Answers<'a> = &'a mut dyn FnMut(Owner, Told);
+pub(crate) type Answers<'a> = &'a mut dyn FnMut(Owner, Output);
 
 /// How many checkpoints of the state digest are kept for comparison with other members.
 const CHECKPOINTS: usize = 1024;
@@ -408,7 +408,7 @@ impl Machine {
     pub(crate) fn apply(
         &mut self,
         entry: &Committed,
-        placed: &[Interposed],
+        placed: &[BatchReads],
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         let mut open =
@@ -436,7 +436,7 @@ impl Machine {
     pub(crate) fn try_parts(
         &mut self,
         (entry, bytes): (&Committed, &Bytes),
-        placed: &[Interposed],
+        placed: &[BatchReads],
         answers: Answers<'_>,
     ) -> Result<Option<Unfinished>, ApplyError> {
         if !self.keyspace.set_savepoint() {
@@ -487,13 +487,13 @@ impl Machine {
         &mut self,
         entry: &Committed,
         bytes: &Bytes,
-        placed: &[Interposed],
+        placed: &[BatchReads],
         answers: Answers<'_>,
     ) -> Result<Option<CleanupBatch>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
-        let mut reads = Visit::new(placed);
+        let mut reads = ReadCursor::new(placed);
         // The owner of the next part, and the owner of the pipelined reads that precede that part.
         let (mut owner, mut reader) = (Owner::Proposer, Owner::Proposer);
         let mut owned = 0;
@@ -512,7 +512,7 @@ impl Machine {
                     owner = Owner::Origin { node, forward };
                     (owned, reader) = (parts, owner);
                     reads.enter(owner);
-                    answers(owner, Told::Batch(parts));
+                    answers(owner, Output::Batch(parts));
                     continue;
                 }
                 Part::Once { client, sequence, fingerprint } => {
@@ -531,7 +531,7 @@ impl Machine {
                         Ok(()) => Ok(self.attempt(&parts, &command)?),
                         Err(error) => Err(error),
                     };
-                    answers(Owner::Ticket(ticket), Told::Answer(answer));
+                    answers(Owner::Ticket(ticket), Output::Answer(answer));
                     continue;
                 }
                 // Check permissions first, so that an unauthorized user does not get a stored reply
@@ -540,7 +540,7 @@ impl Machine {
                     if let Err(error) = self.check(&parts, &part) =>
                 {
                     name = None;
-                    answers(owner, Told::Answer(Err(error)));
+                    answers(owner, Output::Answer(Err(error)));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     let bytes = start..parts.position();
@@ -576,10 +576,10 @@ impl Machine {
     #[inline]
     fn tell_of_changes(&mut self, first: Option<u64>, owner: Owner, answers: Answers<'_>) {
         if let Some(first) = first {
-            answers(owner, Told::Wrote(self.keyspace.revisions_since(first)));
+            answers(owner, Output::Wrote(self.keyspace.revisions_since(first)));
         }
         if let Some(flushes) = self.keyspace.take_flushes() {
-            answers(owner, Told::Flushed(flushes));
+            answers(owner, Output::Flushed(flushes));
         }
     }
 
@@ -600,7 +600,7 @@ impl Machine {
         (parts, part): (&Parts<'_>, &Part),
         name: Option<carry::Name<'_>>,
         bytes: std::ops::Range<usize>,
-    ) -> Result<Told, ApplyError> {
+    ) -> Result<Output, ApplyError> {
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // An idempotent request never blocks, because its stored reply is final.
@@ -611,30 +611,30 @@ impl Machine {
             if !is_nothing(&reply) {
                 self.blocking_results += 1;
             } else if blocked_on(command.spec, parts.args(command)).is_some() {
-                return Ok(Told::Waits { ticket: self.keyspace.last_revision(), part: bytes });
+                return Ok(Output::Waits { ticket: self.keyspace.last_revision(), part: bytes });
             }
         }
         Ok(if changes_users(part) && reply != Reply::Nil {
-            Told::Everywhere(reply)
+            Output::Everywhere(reply)
         } else {
-            Told::Answer(Ok(reply))
+            Output::Answer(Ok(reply))
         })
     }
 
     /// Answers the reads that are placed at the present position in the entry.
     fn look(
         &self,
-        reads: &mut Visit<'_>,
+        reads: &mut ReadCursor<'_>,
         owner: Owner,
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
             if let Err(error) = self.check(reads.parts(), &part) {
-                answers(owner, Told::Answer(Err(error)));
+                answers(owner, Output::Answer(Err(error)));
                 continue;
             }
             if let Some(view) = reads.view(&self.keyspace, self.held_bytes_max) {
-                answers(owner, Told::View(view));
+                answers(owner, Output::View(view));
                 continue;
             }
             let look = |command: &Command| {
@@ -642,7 +642,7 @@ impl Machine {
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
             match outcome_of(&part, &Budget::of_an_entry(), look)? {
-                Read::Reply(reply) => answers(owner, Told::Answer(Ok(reply))),
+                Read::Reply(reply) => answers(owner, Output::Answer(Ok(reply))),
                 Read::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
             }
         }

@@ -21,7 +21,7 @@ use crate::jobs::{For, Job};
 use crate::local::Local;
 use crate::write::batch::Writes;
 use crate::write::cleaning::CleanupPace;
-use crate::write::placed::Interposed;
+use crate::write::placed::BatchReads;
 
 /// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
@@ -50,12 +50,12 @@ pub(super) struct ReadSet {
 
 /// A small cache that deduplicates a read set, because pipelines and scripts repeat a few keys.
 /// Each slot holds a key's range in the read set, and whether the key's elements are read.
-struct Named([(Range<usize>, bool); NAMED]);
+struct RecentKeys([(Range<usize>, bool); NAMED]);
 
 const NAMED: usize = 32;
 
 impl ReadSet {
-    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut Named) {
+    fn add(&mut self, keyspace: &Keyspace, access: &Access<'_>, named: &mut RecentKeys) {
         let before = self.needs.len();
         keyspace.add_needs_of(access, &mut self.needs);
         let command = match *access {
@@ -120,7 +120,7 @@ impl Housekeep {
 /// returns the entry's housekeeping round. Malformed parts are reported when the entry is applied.
 fn accesses_of(
     bytes: &[u8],
-    placed: &[Interposed],
+    placed: &[BatchReads],
     access: &mut dyn FnMut(Access<'_>),
 ) -> Option<Housekeep> {
     for (_, placed) in placed {
@@ -190,7 +190,7 @@ impl ApplyQueue {
         on: &mut Local,
         index: Index,
         bytes: &[u8],
-        placed: &[Interposed],
+        placed: &[BatchReads],
     ) {
         if on.keyspace().may_be_cold() {
             let read_set = self.fetch_for(on, index, bytes, placed);
@@ -204,7 +204,7 @@ impl ApplyQueue {
         on: &mut Local,
         index: Index,
         bytes: &[u8],
-        placed: &[Interposed],
+        placed: &[BatchReads],
     ) -> ReadSet {
         let mut read_set = read_set_of(on.keyspace(), bytes, placed);
         let keyspace = on.machine.keyspace_mut();
@@ -275,12 +275,12 @@ pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
 }
 
 /// The read set of the entry `bytes`, for the current placement of the databases.
-fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
+fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> ReadSet {
     let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
     // A long entry is applied on a worker thread, which may block on the disk. Collecting the
     // entry's keys here would stall the event loop.
     if !entry::is_long(bytes) {
-        let named = &mut Named(Default::default());
+        let named = &mut RecentKeys(Default::default());
         read_set.housekeep =
             accesses_of(bytes, placed, &mut |access| read_set.add(keyspace, &access, named));
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use quorate_consensus::{Body, Committed, Index, Share};
 use quorate_env::Mono;
 
-use crate::apply::machine::{Owner, Told};
+use crate::apply::machine::{Output, Owner};
 use crate::apply::prefetch::ReadSet;
 use crate::local::Local;
 use crate::write::batch::Writes;
@@ -55,7 +55,7 @@ pub(crate) struct ApplyQueue {
     no_space_since: Option<Mono>,
     stall_is_told: bool,
     /// Reused memory for the answers of an entry that may be rolled back.
-    pub(super) answers: Vec<(Owner, Told)>,
+    pub(super) answers: Vec<(Owner, Output)>,
 }
 
 impl ApplyQueue {

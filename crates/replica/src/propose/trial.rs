@@ -40,7 +40,7 @@ use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
 use self::calls::{Caller, Calls, EntrySpace};
-use self::ending::{Ending, Origin};
+use self::ending::{CutPoint, Origin};
 pub(crate) use self::serving::{Blocked, Served};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
@@ -97,18 +97,18 @@ pub(crate) struct Made {
 }
 
 /// Why a trial execution stops early.
-enum Break {
+enum Exit {
     /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
     Failed(ApplyError),
     /// The current part has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
     /// The entry must be cut short at this point.
-    Ends(Ending),
+    Ends(CutPoint),
     /// Applying the entry will take long, but its seed lacks the mark for a long entry.
     Unmarked,
 }
 
-impl<E: Into<ApplyError>> From<E> for Break {
+impl<E: Into<ApplyError>> From<E> for Exit {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -154,7 +154,7 @@ pub(crate) fn make_entry(
             };
             let kept = match run.run(scripts) {
                 Ok(()) => None,
-                Err(Break::Ends(ending)) => Some(run.end_at(ending)),
+                Err(Exit::Ends(ending)) => Some(run.end_at(ending)),
                 Err(other) => return Err(other),
             };
             let calls = &mut *calls.borrow_mut();
@@ -168,11 +168,11 @@ pub(crate) fn make_entry(
     inputs.node.end_run(made.is_ok());
     match made {
         Ok(made) => Ok(made),
-        Err(Break::Failed(error)) => Err(error),
-        Err(Break::Refused(_) | Break::Ends(_)) => unreachable!("that makes an entry"),
+        Err(Exit::Failed(error)) => Err(error),
+        Err(Exit::Refused(_) | Exit::Ends(_)) => unreachable!("that makes an entry"),
         // Mark the entry and run it again, because the mark changes the seed, on which results may
         // depend. This happens at most once.
-        Err(Break::Unmarked) => {
+        Err(Exit::Unmarked) => {
             let mut marked = input.to_vec();
             entry::mark(&mut marked, EntryCost::Long);
             make_entry(keyspace, lua, &marked.into(), scripts, inputs)
@@ -207,7 +207,7 @@ struct Run<'a, 's, 'c, 't> {
     /// The last forwarded batch that has begun.
     origin: Option<Origin>,
     /// The most recent point at which the entry can be cut short.
-    ending: Option<Ending>,
+    ending: Option<CutPoint>,
     /// The user of the current part, if the user's permissions are restricted.
     user: Option<Arc<Known>>,
     /// In a sharded cluster, the slots that the current part may access.
@@ -221,7 +221,7 @@ struct Run<'a, 's, 'c, 't> {
 }
 
 impl Run<'_, '_, '_, '_> {
-    fn run(&mut self, mut scripts: usize) -> Result<(), Break> {
+    fn run(&mut self, mut scripts: usize) -> Result<(), Exit> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::with_capacity(64))?;
@@ -261,7 +261,7 @@ impl Run<'_, '_, '_, '_> {
                     let behind = (commands, input.len() - end);
                     let request = Request { name: name.take(), encoded, behind };
                     match self.take_request(&request, (&parts, &part)) {
-                        Err(Break::Refused(_)) => return Err(self.end_after_refusal(&mut parts)),
+                        Err(Exit::Refused(_)) => return Err(self.end_after_refusal(&mut parts)),
                         taken => taken?,
                     }
                 }
@@ -280,10 +280,10 @@ impl Run<'_, '_, '_, '_> {
         &mut self,
         request: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<(), Break> {
+    ) -> Result<(), Exit> {
         let before = self.here();
         let taken = self.take_part(request, (parts, part));
-        if let Err(Break::Refused(refusal)) = &taken {
+        if let Err(Exit::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
         }
@@ -301,7 +301,7 @@ impl Run<'_, '_, '_, '_> {
         &mut self,
         request: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<Option<Reply>, Break> {
+    ) -> Result<Option<Reply>, Exit> {
         let &Request { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = Work::of(part, part_bytes.len());
         // Skip a part that will be rejected or answered from its stored reply when it is applied.
@@ -327,7 +327,7 @@ impl Run<'_, '_, '_, '_> {
         let ran = if part.is_tried() {
             self.make_part(request, (parts, part))
         } else {
-            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Break::from)
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Exit::from)
         };
         let stored = ran.and_then(|reply| {
             if let Some((client, sequence, fingerprint)) = name {
@@ -380,13 +380,13 @@ impl Run<'_, '_, '_, '_> {
         &mut self,
         request: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-    ) -> Result<Reply, Break> {
+    ) -> Result<Reply, Exit> {
         let space = self.space_for(request);
         self.calls.borrow_mut().begin(space);
         let reply = self.execute(parts, part).map_err(|stop| match stop {
             Halted::Failed(error) => error.into(),
             Halted::Answered(_) => unreachable!("its command takes the reply"),
-            Halted::Refused(reply) => Break::Refused(reply),
+            Halted::Refused(reply) => Exit::Refused(reply),
             Halted::Full => self.does_not_fit(too_much()),
         })?;
         let calls = &*self.calls.borrow();
@@ -399,7 +399,7 @@ impl Run<'_, '_, '_, '_> {
             return Err(self.does_not_fit(too_much()));
         }
         if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
-            return Err(Break::Unmarked);
+            return Err(Exit::Unmarked);
         }
         parts.conditions().put(&mut self.out);
         entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);

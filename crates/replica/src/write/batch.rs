@@ -18,7 +18,7 @@ use crate::entry::{self, Command, EntryCost, Part, Work};
 use crate::propose::free_space::Bounds;
 use crate::session::Waiter;
 use crate::tickets::queue::Attempts;
-use crate::write::placed::{Needs, Placed, Warmed, each_command};
+use crate::write::placed::{Needs, Placed, WarmedKeys, each_command};
 
 /// Encoded commands from this node's own sessions, and the waiters that receive the replies.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ pub(crate) struct Batch {
     work: Work,
     /// How many keys of the batch's reads are not in memory and must be fetched from disk.
     cold_keys: usize,
-    warmed: Warmed,
+    warmed: WarmedKeys,
     pub(crate) since: Mono,
     /// The batch's position in the order of all this node's batches, proposed or forwarded.
     place: u64,

@@ -111,11 +111,11 @@ impl Placed {
 }
 
 /// The pipelined reads of a batch, and the owner that identifies the batch within its entry.
-pub(crate) type Interposed = (Owner, Arc<Placed>);
+pub(crate) type BatchReads = (Owner, Arc<Placed>);
 
 /// Iterates over the placed reads while an entry is applied.
-pub(crate) struct Visit<'a> {
-    all: &'a [Interposed],
+pub(crate) struct ReadCursor<'a> {
+    all: &'a [BatchReads],
     /// The placed reads of the batch whose parts are being applied.
     current: Option<(Peekable<Iter<'a, Position>>, Parts<'a>)>,
     /// The encoded read that `next` last returned, if that read needs a view of the state.
@@ -124,9 +124,9 @@ pub(crate) struct Visit<'a> {
     writes: usize,
 }
 
-impl<'a> Visit<'a> {
+impl<'a> ReadCursor<'a> {
     /// Creates an iterator positioned before the first part of an entry.
-    pub(crate) fn new(all: &'a [Interposed]) -> Self {
+    pub(crate) fn new(all: &'a [BatchReads]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
         visit.enter(Owner::Proposer);
         visit
@@ -146,8 +146,8 @@ impl<'a> Visit<'a> {
         self.writes += 1;
     }
 
-    /// The next read that is placed at the current position. [`Visit::parts`] finds its arguments
-    /// until the next call.
+    /// Returns the next read that is placed at the current position. [`ReadCursor::parts`] finds
+    /// its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
         let Some(place) = places.next_if(|place| place.writes <= self.writes) else {
@@ -177,13 +177,13 @@ impl<'a> Visit<'a> {
 /// The keys that the writes of a batch will load into memory. They are collected only when a read
 /// needs them.
 #[derive(Debug, Default)]
-pub(crate) struct Warmed {
+pub(crate) struct WarmedKeys {
     keys: BTreeSet<u64>,
     /// The byte offset up to which the batch has been scanned.
     end: usize,
 }
 
-impl Warmed {
+impl WarmedKeys {
     /// Scans the bytes that were added to `parts`.
     pub(crate) fn catch_up(&mut self, parts: &[u8]) {
         each_command(parts.get(self.end..).unwrap_or_default(), |command, args| {

@@ -7,7 +7,7 @@ use quorate_api::{Reply, ReplyError};
 use quorate_consensus::NodeId;
 use quorate_consensus::planted::{self, Planted};
 
-use super::{Break, Run, put_reply};
+use super::{Exit, Run, put_reply};
 use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ENTRY_RECORDS;
 
@@ -36,7 +36,7 @@ pub(super) struct Origin {
 
 /// A point at which the entry can be cut: the lengths of everything that the run has collected.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ending {
+pub(super) struct CutPoint {
     requests: usize,
     bytes: usize,
     messages: usize,
@@ -45,8 +45,8 @@ pub(super) struct Ending {
 }
 
 impl Run<'_, '_, '_, '_> {
-    pub(super) fn here(&self) -> Ending {
-        Ending {
+    pub(super) fn here(&self) -> CutPoint {
+        CutPoint {
             requests: self.requests,
             bytes: self.out.len(),
             messages: self.calls.borrow().messages.len(),
@@ -57,7 +57,7 @@ impl Run<'_, '_, '_, '_> {
 
     /// Truncates the entry to the point `to`. The trial's temporary state keeps the removed writes,
     /// so no part may execute afterwards.
-    pub(super) fn go_back(&mut self, to: Ending) {
+    pub(super) fn go_back(&mut self, to: CutPoint) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
         self.served.carried.truncate(to.carried);
@@ -78,13 +78,13 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// If the entry may end before the next part, records that point and returns it.
-    pub(super) fn mark_ending(&mut self) -> Option<Ending> {
+    pub(super) fn mark_ending(&mut self) -> Option<CutPoint> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
     /// Like `mark_ending`, for the request at byte `taken` of the input. Ends the entry here if
     /// scripts have made it large or have run for a long time, because that delays all clients.
-    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Break> {
+    pub(super) fn may_end(&mut self, taken: usize) -> Result<(), Exit> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
         let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
@@ -94,17 +94,17 @@ impl Run<'_, '_, '_, '_> {
                 self.inputs.loop_since.is_some() && calls.keyspace.spent().records > ENTRY_RECORDS
             }
         };
-        if is_large || is_long { Err(Break::Ends(ending)) } else { Ok(()) }
+        if is_large || is_long { Err(Exit::Ends(ending)) } else { Ok(()) }
     }
 
     /// Handles a part that has executed but does not fit. The entry ends before that part if
     /// possible, so only a first part is rejected with `refusal`.
-    pub(super) fn does_not_fit(&self, refusal: Reply) -> Break {
-        self.ending.map_or(Break::Refused(refusal), Break::Ends)
+    pub(super) fn does_not_fit(&self, refusal: Reply) -> Exit {
+        self.ending.map_or(Exit::Refused(refusal), Exit::Ends)
     }
 
     /// Ends the entry at the earliest permitted point, without executing another part.
-    pub(super) fn end_after_refusal(&mut self, parts: &mut Parts<'_>) -> Break {
+    pub(super) fn end_after_refusal(&mut self, parts: &mut Parts<'_>) -> Exit {
         while self.owed() > 0 {
             match parts.next() {
                 Ok(Some(Part::Once { .. })) => continue,
@@ -116,11 +116,11 @@ impl Run<'_, '_, '_, '_> {
             put_reply(&mut self.out, parts.conditions(), &refusal);
             self.requests += 1;
         }
-        Break::Ends(self.here())
+        Exit::Ends(self.here())
     }
 
     /// Cuts the entry, and returns how many requests it has.
-    pub(super) fn end_at(&mut self, ending: Ending) -> usize {
+    pub(super) fn end_at(&mut self, ending: CutPoint) -> usize {
         self.go_back(ending);
         if let Some(Origin { node, forward, bytes: [start, end], requests: [first, last] }) =
             ending.origin

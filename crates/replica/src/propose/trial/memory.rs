@@ -6,7 +6,7 @@ use quorate_api::{ErrorCode, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_keyspace::Sizes;
 
-use super::{Break, Run};
+use super::{Exit, Run};
 use crate::entry::{Part, Parts, Work};
 
 /// The reply to a part that takes more memory than is free.
@@ -48,7 +48,7 @@ impl Run<'_, '_, '_, '_> {
         &mut self,
         (parts, part): (&Parts<'_>, &Part),
         work: Work,
-    ) -> Result<Option<Reply>, Break> {
+    ) -> Result<Option<Reply>, Exit> {
         let (space, commands) = (&self.inputs.space, part.commands());
         let is_versioned = commands.iter().all(|one| one.spec.family == Family::Versioned);
         self.versioned_bytes = if is_versioned { space.for_versioned } else { 0 };
@@ -56,7 +56,7 @@ impl Run<'_, '_, '_, '_> {
         // than they added, or eviction may make space, so the part may fit into the next entry.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
-            return Err(Break::Ends(ending));
+            return Err(Exit::Ends(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes());
@@ -74,12 +74,12 @@ impl Run<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        ending.map_or(Ok(Some(refusal)), |ending| Err(Break::Ends(ending)))
+        ending.map_or(Ok(Some(refusal)), |ending| Err(Exit::Ends(ending)))
     }
 
     /// Checks that the part that has just executed did not grow the data too much. `grows` is true
     /// if one of its commands may grow the data.
-    pub(super) fn check_growth(&mut self, work: Work, grows: bool) -> Result<(), Break> {
+    pub(super) fn check_growth(&mut self, work: Work, grows: bool) -> Result<(), Exit> {
         let growth = self.calls.borrow().keyspace.growth(self.inputs.space.below_limit);
         let growth_max = self.growth_max(work);
         // A job queue worker that frees more than it adds must not be rejected. Checking that needs
@@ -96,7 +96,7 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Ends the entry or rejects the current part, because that part has used too much memory.
-    pub(super) fn out_of_memory(&self) -> Break {
+    pub(super) fn out_of_memory(&self) -> Exit {
         let why = self.inputs.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
         self.does_not_fit(reply)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_consensus::planted::{self, Planted};
 
-use super::{Break, Request, Run};
+use super::{Exit, Request, Run};
 use crate::apply::machine::is_nothing;
 use crate::entry::{self, Parts, Work};
 use crate::propose::carried::Carrier;
@@ -44,13 +44,13 @@ impl Blocked {
 impl<'c> Run<'_, '_, 'c, '_> {
     /// Retries all blocked commands that can be served after `request`, the oldest first. If a
     /// retry does not fit, the entry ends, so that no later write takes that client's element.
-    pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Break> {
+    pub(super) fn serve_clients(&mut self, request: &Request<'_>) -> Result<(), Exit> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
             let ending = self.mark_ending();
             self.served.has_left = true;
             if !self.has_space(request, ticket) || !self.attempt(request, number, ticket)? {
-                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(Break::Ends(it)));
+                return self.mark_ending().or(ending).map_or(Ok(()), |it| Err(Exit::Ends(it)));
             }
             self.served.has_left = had_left;
         }
@@ -79,7 +79,7 @@ impl<'c> Run<'_, '_, 'c, '_> {
         behind: &Request<'_>,
         number: u64,
         ticket: &Ticket,
-    ) -> Result<bool, Break> {
+    ) -> Result<bool, Exit> {
         let (before, mut encoded) = (self.here(), Vec::new());
         entry::put_attempt(&mut encoded, number, &ticket.part);
         let mut parts = Parts::bare(&encoded, Vec::new());
@@ -90,7 +90,7 @@ impl<'c> Run<'_, '_, 'c, '_> {
                 self.served.carried.push(number);
                 Ok(!reply.as_ref().is_some_and(is_nothing))
             }
-            Err(Break::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
+            Err(Exit::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
                 self.go_back(before);
                 self.put_refusal((&parts, &part), &super::memory::too_large());
                 self.served.carried.push(number);

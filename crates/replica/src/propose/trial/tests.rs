@@ -9,7 +9,7 @@ use quorate_engine::MemoryEngine;
 use quorate_script::sha1_hex;
 
 use super::*;
-use crate::apply::machine::{Machine as State, Told};
+use crate::apply::machine::{Machine as State, Output};
 use crate::scripts::node::Shared;
 
 fn killed() -> Reply {
@@ -105,14 +105,14 @@ impl Default for Play {
     }
 }
 
-fn reply(told: Told) -> Option<Reply> {
+fn reply(told: Output) -> Option<Reply> {
     match told {
-        Told::Answer(answer) => Some(answer.unwrap()),
-        Told::Batch(_) | Told::Took(_) | Told::Flushed(_) => None,
-        Told::Waits { .. } => panic!("nobody waits"),
-        Told::Everywhere(_) => panic!("nobody changes users"),
-        Told::View(_) => panic!("no read is placed"),
-        Told::Wrote(_) => panic!("nobody listens to changes"),
+        Output::Answer(answer) => Some(answer.unwrap()),
+        Output::Batch(_) | Output::Took(_) | Output::Flushed(_) => None,
+        Output::Waits { .. } => panic!("nobody waits"),
+        Output::Everywhere(_) => panic!("nobody changes users"),
+        Output::View(_) => panic!("no read is placed"),
+        Output::Wrote(_) => panic!("nobody listens to changes"),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::session::Waiter;
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::group_commit::GroupCommit;
 use crate::write::origins::Origins;
-use crate::write::placed::{Interposed, Placed};
+use crate::write::placed::{BatchReads, Placed};
 
 /// The maximum size of the forwarded batches in one entry. The first batch may exceed it.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
@@ -234,7 +234,7 @@ impl Writes {
 
     /// Returns the local clients' reads that execute between the writes of the entry with this
     /// `index` and `term`.
-    pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<Interposed> {
+    pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<BatchReads> {
         let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
         let ours = ours.and_then(|one| one.placed.clone()).map(|it| (Owner::Proposer, it));
         // A forwarded batch can only appear in an entry of the term in which it was sent.

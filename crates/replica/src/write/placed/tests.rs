@@ -8,7 +8,7 @@ use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Budget, Read};
 
 use super::*;
-use crate::apply::machine::{Machine, Told};
+use crate::apply::machine::{Machine, Output};
 use crate::entry;
 
 fn call(line: &str) -> OwnedCall {
@@ -58,15 +58,15 @@ fn entry() -> Committed {
     Committed { index: Index(1), term: Term(1), body: Body::Normal(bytes.into()) }
 }
 
-fn apply(placed: &[Interposed]) -> (Machine, Vec<(Owner, Answer)>) {
+fn apply(placed: &[BatchReads]) -> (Machine, Vec<(Owner, Answer)>) {
     let mut machine = Machine::open(Box::new(MemoryEngine::new())).unwrap();
     let mut answers = Vec::new();
     machine
         .apply(&entry(), placed, &mut |owner, told| {
-            if matches!(told, Told::Batch(_)) {
+            if matches!(told, Output::Batch(_)) {
                 return;
             }
-            let Told::Answer(answer) = told else { panic!("nobody waits") };
+            let Output::Answer(answer) = told else { panic!("nobody waits") };
             answers.push((owner, answer));
         })
         .unwrap();
@@ -110,12 +110,12 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
         (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
     let placed = [(Owner::Proposer, between_with(&reads, Needs::View))];
     machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
-    all_told.retain(|(_, told)| !matches!(told, Told::Batch(_)));
+    all_told.retain(|(_, told)| !matches!(told, Output::Batch(_)));
     assert_eq!(machine.keyspace().engine().stats().views, 12);
     let answer = |told| {
         let placed = match told {
-            Told::Answer(answer) => return answer,
-            Told::View(placed) => placed,
+            Output::Answer(answer) => return answer,
+            Output::View(placed) => placed,
             other => panic!("{other:?}"),
         };
         let mut read = None;
@@ -149,7 +149,7 @@ fn reads_come_back_from_a_batch_as_they_were() {
 
 #[test]
 fn keys_that_a_write_before_has_left_in_memory_are_known() {
-    let mut warmed = Warmed::default();
+    let mut warmed = WarmedKeys::default();
     let mut parts = part(&["SET a 1"]);
     warmed.catch_up(&parts);
     parts.extend(
