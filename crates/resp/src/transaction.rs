@@ -238,8 +238,8 @@ impl Splice {
     /// True when the transaction has a WAIT, which counts the replicas after the transaction has
     /// taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
-        let is_wait = |by: &Source| matches!(by, Source::Connection(spec, _) if matches!(spec.id, CommandId::Wait | CommandId::Waitaof));
-        self.parts.iter().any(|part| is_wait(&part.by))
+        let is_wait = |spec: &Spec| matches!(spec.id, CommandId::Wait | CommandId::Waitaof);
+        self.parts.iter().any(|it| matches!(&it.by, Source::Connection(spec, _) if is_wait(spec)))
     }
 
     /// Returns each command's index in the statistics.
