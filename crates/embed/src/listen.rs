@@ -249,8 +249,8 @@ async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Optio
     member.node()
 }
 
-/// Handles a connection above the limit. Members use reserved permits, health checks are served,
-/// gRPC clients are disconnected, and all other clients receive an error.
+/// Handles a connection above the limit. Members use reserved permits, the probe listener serves
+/// health checks, HTTP/2 clients are disconnected, and all other clients receive an error.
 async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
     let capacity = &fronts.capacity;
     if let Some(times) = capacity.refused.due(env.clock.now()) {

@@ -90,8 +90,8 @@ pub(crate) fn translate(
 }
 
 impl Finish {
-    /// Returns whether the conversion may be expensive. Other translated commands are pipelined, so
-    /// that an import with RESTORE needs few log entries.
+    /// Returns whether converting the node's reply may be expensive. Other translated commands are
+    /// pipelined, so that an import with RESTORE needs few log entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
             Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,

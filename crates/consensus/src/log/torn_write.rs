@@ -48,7 +48,7 @@ pub(super) struct LostRecords {
     pub(super) missing: Missing,
 }
 
-/// The number of truncated records whose headers are lost too.
+/// How many records of a torn write are missing entirely, including their headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missing {
     /// The exact number, computed from the record count in the write's end record.

@@ -21,7 +21,8 @@ use super::sharding::PASSING_REFUSAL;
 use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
 use crate::{NodeId, Share};
 
-/// The most bytes that may be queued for a peer. Further frames are dropped, and Raft repeats them.
+/// The most bytes that may be queued on one link. Further frames are dropped, and only Raft
+/// messages are sent again.
 const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);

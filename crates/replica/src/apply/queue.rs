@@ -184,7 +184,7 @@ impl ApplyQueue {
     }
 }
 
-/// The memory that a waiting entry takes.
+/// Returns the payload size of a normal entry, and 0 for any other entry.
 pub(super) fn bytes_of(entry: &Committed) -> usize {
     match &entry.body {
         Body::Normal(bytes) => bytes.len(),

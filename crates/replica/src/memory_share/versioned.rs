@@ -10,7 +10,7 @@ use crate::local::{Local, reserve};
 /// The memory limit divided by this is reserved for versioned keys.
 const RESERVED_DIVISOR: u64 = 16;
 
-/// The kinds of keys that competed for a replica's memory at the last tick.
+/// Whether a replica's memory limit covered Redis keys, versioned keys or both at the last tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyKinds {
     /// The replica belongs to a shard, or stores Redis keys.

@@ -146,7 +146,8 @@ fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
         if format() < Kind::Json.format() {
             return Err(command::needs_upgrade(Kind::Json.name()));
         }
-        // Unlike KV.RESTORE, KV.LOAD has a work budget, which validating a large document needs.
+        // Submit a document as KV.LOAD. Validating a large document takes long, and only KV.LOAD
+        // has a work budget for that validation, whereas KV.RESTORE has none.
         return packed(rest).map(Value::Packed);
     }
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
