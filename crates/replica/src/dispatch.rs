@@ -1,6 +1,8 @@
 //! Routes each command of a session to a write batch, to the read barrier, or to the session's
 //! queue of held commands.
 
+use std::rc::Rc;
+
 use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
 use quorate_api::delivery::{consumes, is_return};
 use quorate_api::limits::{
@@ -185,9 +187,12 @@ impl Replica {
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
-        if pipeline.wants_copy(kind) {
-            self.save_copy(pipeline, (kind, demand), &encode);
-        }
+        let saved =
+            pipeline.wants_copy(kind).then(|| self.save_copy(pipeline, (kind, demand), &encode));
+        let encode = |out: &mut Vec<u8>| match &saved {
+            Some(part) => out.extend_from_slice(part),
+            None => encode(out),
+        };
         match pipeline.enter_with(kind, demand) {
             Turn::Go(waiter) => self.route(waiter, commands, encode),
             Turn::Hold(number) => {
@@ -205,17 +210,20 @@ impl Replica {
         self.wake();
     }
 
-    /// Saves a command of a queue consumer, so that it can be retried after an outage.
+    /// Saves a command of a queue consumer, so that it can be retried after an outage. Returns the
+    /// encoded command.
     #[cold]
     fn save_copy(
         &self,
         pipeline: &Pipeline,
         kind_and_demand: (CommandKind, Demand),
         encode: &dyn Fn(&mut Vec<u8>),
-    ) {
+    ) -> Rc<Vec<u8>> {
         let mut part = Vec::new();
         encode(&mut part);
-        pipeline.save(kind_and_demand, part, self.now());
+        let part = Rc::new(part);
+        pipeline.save(kind_and_demand, Rc::clone(&part), self.now());
+        part
     }
 
     /// Starts a session's held writes and the reads between them, while admission control allows.

@@ -44,7 +44,7 @@ use crate::admission::window::Permit;
 use crate::entry::Conditions;
 
 /// An encoded command that waits for earlier commands of its session.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct HeldCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,

@@ -16,6 +16,9 @@
 //! | paused | 30 seconds pass, the client leaves, or the node stops | running, with the error |
 //!
 //! A paused session holds the failed commands and all later commands in their original order.
+//!
+//! A copy exists only while its command is unanswered. The connection is charged for such commands,
+//! so the buffer pool also bounds the copies.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -29,11 +32,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{CommandKind, HeldCommand, Pipeline, State, Waiter};
 use crate::admission::demand::Demand;
 use crate::local::Local;
-
-/// The most commands that a session saves, and their total size. Further commands fail in an outage
-/// as usual.
-const SAVED_COMMANDS_MAX: usize = 64;
-const SAVED_BYTES_MAX: usize = 1024 * 1024;
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +134,10 @@ impl Drop for Job {
 /// The copy of an unanswered command.
 #[derive(Debug)]
 struct Saved {
-    command: HeldCommand,
+    number: u64,
+    kind: CommandKind,
+    demand: Demand,
+    part: Rc<Vec<u8>>,
     submitted_at: Mono,
     /// When the latest try began. Only an outage after this time can explain an error.
     started_at: Mono,
@@ -222,7 +223,7 @@ impl Worker {
     }
 
     fn position(&self, number: u64) -> Option<usize> {
-        self.saved.binary_search_by_key(&number, |saved| saved.command.number).ok()
+        self.saved.binary_search_by_key(&number, |saved| saved.number).ok()
     }
 }
 
@@ -240,7 +241,8 @@ impl State {
         }
         let saved = self.worker.saved.get(at).expect("the position was just found");
         let place = self.held.partition_point(|held| held.number < number);
-        self.held.insert(place, saved.command.clone());
+        let (kind, demand, part) = (saved.kind, saved.demand, saved.part.to_vec());
+        self.held.insert(place, HeldCommand { number, kind, part, demand });
         true
     }
 
@@ -281,22 +283,17 @@ impl Pipeline {
     pub(crate) fn wants_copy(&self, kind: CommandKind) -> bool {
         let state = self.0.borrow();
         state.worker.has_job_in_application()
-            && state.worker.saved.len() < SAVED_COMMANDS_MAX
             // A pop has its own timeouts, and a stale read needs no leader.
             && !state.pops.is_pop(state.next_number())
             && !matches!(kind, CommandKind::Staged | CommandKind::Read(Consistency::Stale { .. }, _))
     }
 
-    /// Saves a copy of the session's next command, unless the copies would become too large.
-    pub(crate) fn save(&self, (kind, demand): (CommandKind, Demand), part: Vec<u8>, now: Mono) {
+    /// Saves the encoded `part` of the session's next command.
+    pub(crate) fn save(&self, (kind, demand): (CommandKind, Demand), part: Rc<Vec<u8>>, now: Mono) {
         let state = &mut *self.0.borrow_mut();
-        let bytes: usize = state.worker.saved.iter().map(|saved| saved.command.part.len()).sum();
-        if bytes + part.len() > SAVED_BYTES_MAX {
-            return;
-        }
         let number = state.next_number();
-        let command = HeldCommand { number, kind, part, demand };
-        state.worker.saved.push_back(Saved { command, submitted_at: now, started_at: now });
+        let saved = Saved { number, kind, demand, part, submitted_at: now, started_at: now };
+        state.worker.saved.push_back(saved);
     }
 }
 

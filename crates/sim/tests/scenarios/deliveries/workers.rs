@@ -106,6 +106,40 @@ fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
 }
 
 #[test]
+fn a_long_pipeline_with_a_large_result_waits_out_an_outage() {
+    const INCREMENTS: i64 = 1000;
+    for is_on_leader in [true, false] {
+        let mut sim = Sim::new(4, 3);
+        let leader = sim.leader().unwrap();
+        let node = if is_on_leader { leader } else { leader % 3 + 1 };
+        sim.ask(node, &["RPUSH", "q", "job"]);
+        let replies = Rc::new(RefCell::new(Vec::new()));
+        let received = Rc::clone(&replies);
+        start(&mut sim, node, |env, addr| async move {
+            let mut connection = Connection::open(&env, &addr).await;
+            assert!(matches!(connection.ask(&["BLPOP", "q", "0"]).await, Some(Frame::Array(_))));
+            env.clock.sleep(2 * SECOND).await;
+            for _ in 0..INCREMENTS {
+                connection.send(&["INCR", "counter"]).await;
+            }
+            connection.send(&["SET", "result", &"x".repeat(1_500_000)]).await;
+            for _ in 0..=INCREMENTS {
+                let reply = connection.hear().await;
+                received.borrow_mut().push(reply);
+            }
+        });
+        sim.run_for(SECOND);
+        cut_off(&sim, node);
+        sim.run_for(12 * SECOND);
+        sim.world.wire().heal_all();
+        let expected = Vec::from_iter((1..=INCREMENTS).map(Frame::Int).chain([ok()]).map(Some));
+        sim.until("all commands have a reply", |_| replies.borrow().len() == expected.len());
+        let replies = replies.take();
+        assert_eq!(replies.iter().zip(&expected).find(|(reply, wanted)| reply != wanted), None);
+    }
+}
+
+#[test]
 fn another_host_fails_quickly_beside_a_job_and_the_job_fails_after_30_seconds() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
