@@ -188,8 +188,7 @@ impl Connection {
         };
         self.note_progress(sent, before);
         if sent && may_have_more && !self.session.is_sending_file() {
-            before += self.write_backlog(cx)?;
-            sent = self.session.replies.unsent_bytes() == 0;
+            sent = self.write_backlog(cx, &mut before)?;
         }
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
         if sent && self.is_done() {
@@ -266,13 +265,17 @@ impl Connection {
                 && !self.session.subscriptions.counts().is_zero())
     }
 
-    /// Writes a subscriber's queued messages until its socket is full. Returns the number of bytes
-    /// that were added to the output.
+    /// Writes a subscriber's queued messages until its socket is full. Adds their size to
+    /// `output_bytes`, and returns whether the output has been written and flushed.
     ///
     /// Many publishers have a turn between two turns of a subscriber. With one small write per
     /// turn, the node itself would cause the backlog for which it disconnects the subscriber.
     #[cold]
-    fn write_backlog(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
+    fn write_backlog(
+        &mut self,
+        cx: &mut Context<'_>,
+        output_bytes: &mut usize,
+    ) -> io::Result<bool> {
         let mut added = 0;
         while added < TURN_MESSAGE_BYTES_MAX {
             self.session.move_messages();
@@ -281,13 +284,14 @@ impl Connection {
                 break;
             }
             added += unsent;
+            *output_bytes += unsent;
             let sent = self.session.poll_send(cx, &mut self.stream)?.is_ready();
             self.note_progress(sent, unsent);
             if !sent {
-                break;
+                return Ok(false);
             }
         }
-        Ok(added)
+        Ok(true)
     }
 
     /// Alternates between executing buffered commands and reading input, until neither is possible
