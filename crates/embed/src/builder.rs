@@ -135,6 +135,10 @@ impl Net for HybridNet {
     fn connect(&self, addr: &str) -> Connecting {
         self.local.connect(addr)
     }
+
+    fn files_max(&self, wanted: usize) -> Option<usize> {
+        self.real.files_max(wanted)
+    }
 }
 
 impl Builder {
