@@ -584,8 +584,10 @@ impl Group {
         self.crowded || (log.applied < log.committed && self.raw.store().is_overfull(log.applied))
     }
 
-    /// Limits the append size and the entry cache to a new `share` of the node's limits.
+    /// Limits the append size, the uncommitted entries and the entry cache to a new `share` of the
+    /// node's limits.
     pub fn keep_to(&mut self, share: crate::Share) {
+        self.uncommitted_max = share.of(UNCOMMITTED_BYTES);
         self.raw.raft.max_msg_size = append_bytes(share);
         self.raw.mut_store().keep_to(share);
     }
