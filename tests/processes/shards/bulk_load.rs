@@ -1,4 +1,6 @@
-//! Tests the first split of a cluster while clients pipeline more writes than the node admits.
+//! Tests the first splits of a cluster while clients pipeline more writes than the node admits. The
+//! seed chooses the loads, their nodes and the splits. The simulator does not charge for CPU time,
+//! so it cannot find a split that stalls a node.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -9,35 +11,82 @@ use crate::client::command;
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 use crate::quorate::done;
+use crate::seed::Random;
 
 const LOADERS: usize = 6;
-const BATCH: usize = 50;
+const ROUNDS_PER_BATCH: usize = 50;
+/// More rounds than the loaders can have outstanding at once.
+const ROUNDS_PER_PHASE: usize = 40_000;
 
-/// Pipelines writes of `key` until `is_stopped` is set, and counts their replies in `replies`.
-fn load(addr: &str, key: &str, is_stopped: &AtomicBool, replies: &AtomicUsize) {
-    let stream = TcpStream::connect(addr).unwrap();
-    stream.set_read_timeout(Some(LONG)).unwrap();
-    stream.set_write_timeout(Some(LONG)).unwrap();
-    let batch = command(&["SET", key, &"x".repeat(2000)]).get_packed_command().repeat(BATCH);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_stopped.load(Ordering::Relaxed) {
-                (&stream).write_all(&batch).unwrap();
-            }
-            (&stream).write_all(b"ECHO end\r\n").unwrap();
-        });
-        for line in BufReader::new(&stream).lines() {
-            match line.as_deref() {
-                Ok("+OK") => replies.fetch_add(1, Ordering::Relaxed),
-                Ok("$3") => return,
-                other => {
-                    stream.shutdown(Shutdown::Both).unwrap();
-                    panic!("a write of {key} has failed: {other:?}");
-                }
-            };
+/// A client that pipelines rounds of a write and an increment. The replies to the increments reveal
+/// a lost, repeated or reordered command.
+#[derive(Debug)]
+struct Loader {
+    addr: String,
+    prefix: String,
+    value_bytes: usize,
+    /// Each round also reads the counter.
+    reads: bool,
+}
+
+impl Loader {
+    fn draw(number: usize, addrs: &[String], random: &mut Random) -> Self {
+        Self {
+            addr: addrs[random.below(addrs.len())].clone(),
+            prefix: format!("app{number}:"),
+            value_bytes: [100, 2000, 2000][random.below(3)],
+            reads: random.below(3) == 0,
         }
-        panic!("the node has closed the connection that writes {key}");
-    });
+    }
+
+    fn batch(&self) -> Vec<u8> {
+        let (key, counter) = (format!("{}key", self.prefix), format!("{}counter", self.prefix));
+        let mut round = command(&["SET", &key, &"x".repeat(self.value_bytes)]).get_packed_command();
+        round.extend(command(&["INCR", &counter]).get_packed_command());
+        if self.reads {
+            round.extend(command(&["GET", &counter]).get_packed_command());
+        }
+        round.repeat(ROUNDS_PER_BATCH)
+    }
+
+    fn expected_lines(&self, round: u64) -> Vec<String> {
+        let mut lines = vec!["+OK".to_owned(), format!(":{round}")];
+        if self.reads {
+            let value = round.to_string();
+            lines.extend([format!("${}", value.len()), value]);
+        }
+        lines
+    }
+
+    /// Sends batches until `is_stopped` is set, and counts the completed rounds in `rounds`.
+    fn run(&self, is_stopped: &AtomicBool, rounds: &AtomicUsize) {
+        let stream = TcpStream::connect(&self.addr).unwrap();
+        stream.set_read_timeout(Some(LONG)).unwrap();
+        stream.set_write_timeout(Some(LONG)).unwrap();
+        let batch = self.batch();
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_stopped.load(Ordering::Relaxed) {
+                    (&stream).write_all(&batch).unwrap();
+                }
+                (&stream).write_all(b"PING\r\n").unwrap();
+            });
+            let mut lines = BufReader::new(&stream).lines();
+            for round in 1.. {
+                for expected in self.expected_lines(round) {
+                    match lines.next() {
+                        Some(Ok(line)) if line == expected => {}
+                        Some(Ok(line)) if line == "+PONG" => return,
+                        other => {
+                            stream.shutdown(Shutdown::Both).unwrap();
+                            panic!("{self:?} received {other:?} instead of {expected}");
+                        }
+                    }
+                }
+                rounds.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+    }
 }
 
 /// Stops the loaders when the test ends, also after a failure.
@@ -49,26 +98,47 @@ impl Drop for Stop<'_> {
     }
 }
 
-#[test]
-fn bulk_loads_continue_without_an_error_across_the_first_split() {
-    let cluster = Cluster::of(1);
-    let addr = cluster.addr(0);
-    let (is_stopped, replies) = (&AtomicBool::new(false), &AtomicUsize::new(0));
-    // More replies than the loaders can have outstanding at once.
-    let wait_for_progress = || {
-        let goal = replies.load(Ordering::Relaxed) + 40_000;
-        until("the loaders make progress", LONG, || match replies.load(Ordering::Relaxed) {
+fn split_under_load(cluster: &Cluster) {
+    let mut random = Random::new(cluster.seed());
+    let addrs = cluster.addrs();
+    let loaders = Vec::from_iter((0..LOADERS).map(|it| Loader::draw(it, &addrs, &mut random)));
+    let (is_stopped, rounds) = (&AtomicBool::new(false), &AtomicUsize::new(0));
+    let wait_for = |more: usize| {
+        let goal = rounds.load(Ordering::Relaxed) + more;
+        until("the loaders make progress", LONG, || match rounds.load(Ordering::Relaxed) {
             count if count >= goal => Ok(()),
-            count => Err(format!("{count} of {goal} replies")),
+            count => Err(format!("{count} of {goal} rounds")),
         });
     };
     thread::scope(|scope| {
         let _stop = Stop(is_stopped);
-        for number in 0..LOADERS {
-            scope.spawn(move || load(addr, &format!("app{number}:key"), is_stopped, replies));
+        for loader in &loaders {
+            scope.spawn(|| loader.run(is_stopped, rounds));
         }
-        wait_for_progress();
-        done(&["shard", "split", "--prefix", "app1:", "--watch", "1ms", "--addr", addr]);
-        wait_for_progress();
+        wait_for(ROUNDS_PER_PHASE);
+        let is_by_prefix = random.below(3) > 0;
+        let first = random.below(LOADERS);
+        for loader in loaders.iter().cycle().skip(first).take(1 + random.below(3)) {
+            let counter = format!("{}counter", loader.prefix);
+            let keys = if is_by_prefix {
+                ["--prefix", loader.prefix.as_str()]
+            } else {
+                ["--key", &counter]
+            };
+            let addr = &addrs[random.below(addrs.len())];
+            done(&["shard", "split", keys[0], keys[1], "--watch", "1ms", "--addr", addr]);
+            wait_for(random.below(ROUNDS_PER_PHASE / 4));
+        }
+        wait_for(ROUNDS_PER_PHASE);
     });
+}
+
+#[test]
+fn random_bulk_loads_on_one_node_stay_in_order_across_the_first_splits() {
+    split_under_load(&Cluster::of(1));
+}
+
+#[test]
+fn random_bulk_loads_on_three_nodes_stay_in_order_across_the_first_splits() {
+    split_under_load(&Cluster::with_stable_leader(3, &[]));
 }
