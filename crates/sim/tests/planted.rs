@@ -174,6 +174,8 @@ const fn place(bug: Planted) -> Place {
         Planted::LogCutTooEarly => {
             Place { profile: Some("cut"), seeds: 150, properties: &["whole"] }
         }
+        // An unsynced write is lost only if the power fails on a majority before the sync.
+        Planted::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
         Planted::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
         Planted::TimestampsAhead => {
             Place { profile: Some("power"), properties: &["lifetime"], ..everywhere }
