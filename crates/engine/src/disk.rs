@@ -43,6 +43,7 @@ mod read_only;
 mod resident;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod upkeep;
 mod view;
 mod waste;
@@ -678,7 +679,8 @@ impl Background for DiskEngine {
     }
 
     fn has_space(&self) -> bool {
-        self.waiting_bytes() <= WAITING_MAX * self.options.flush_bytes
+        let bytes_max = WAITING_MAX * self.options.flush_bytes;
+        self.waiting_bytes() <= self.clock.throttle.buffer_bytes(self.figures.runs, bytes_max)
     }
 
     fn checkpoint(&mut self) {

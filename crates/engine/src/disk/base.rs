@@ -55,17 +55,10 @@ const SEPARATED_BYTES: u32 = 1024;
 /// How many runs of the first level are merged into the second at a time. Half as many would
 /// rewrite the second level twice as often.
 const RUNS_MERGED: u8 = 16;
-/// With this many sorted runs, compaction has fallen behind the flushes.
-pub(super) const RUNS_BEHIND: u64 = 22;
-/// From this many sorted runs on, flushes wait for compaction.
-pub(super) const RUNS_MAX: u64 = 32;
-/// The number of sorted runs at which flushes wait during a merge of all tables. It is higher,
-/// because such a merge may take long.
-const RUNS_BESIDE_MERGE_MAX: u64 = 3 * RUNS_MAX;
 
 /// Whether a level's filters and indexes always stay in memory, by level; the last value is for all
 /// lower levels. Every lookup asks the filters of the first two. These levels are small:
-/// [`RUNS_MAX`] flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
+/// a few dozen flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
 /// `internals::filter`. (The tree picks the value by a level's position when it writes a table, but
 /// by the level's number when it opens one. The two differ for the second level, so after opening,
 /// its indexes enter the cache only as they are used.)
@@ -112,8 +105,6 @@ pub(super) struct Base {
     is_filling: AtomicBool,
     /// The last flush has left the meta record as it was.
     lacks_meta: AtomicBool,
-    /// True while all tables are being merged.
-    is_merging: AtomicBool,
     /// Free bytes on the volume, as far as known.
     free: AtomicU64,
     /// The tree's size when all tables were last merged to free space, or when that was last tried.
@@ -188,7 +179,6 @@ impl Base {
             checked: Mutex::default(),
             is_filling: AtomicBool::new(!home.is_whole()),
             lacks_meta: AtomicBool::new(false),
-            is_merging: AtomicBool::new(false),
             free: AtomicU64::new(u64::MAX),
             spared: Mutex::default(),
             pins: AtomicUsize::new(0),
@@ -390,11 +380,6 @@ impl Base {
         self.pins.fetch_sub(1, Ordering::AcqRel);
     }
 
-    /// The number of sorted runs from which on flushes wait for compaction.
-    pub(super) fn runs_max(&self) -> u64 {
-        if self.is_merging.load(Ordering::Relaxed) { RUNS_BESIDE_MERGE_MAX } else { RUNS_MAX }
-    }
-
     /// Notes that the volume has `bytes` free.
     pub(super) fn note_free(&self, bytes: u64) {
         self.free.store(bytes, Ordering::Relaxed);
@@ -559,9 +544,7 @@ impl Base {
     fn merge_all(&self, tree: &AnyTree, table_bytes: u64) -> Result<(), EngineError> {
         self.checked().before_compaction(tree)?;
         let before = self.waste().clone();
-        self.is_merging.store(true, Ordering::Relaxed);
         let merged = tree.major_compact(table_bytes, self.visible.get()).map_err(told);
-        self.is_merging.store(false, Ordering::Relaxed);
         if merged.is_ok() {
             self.waste().merged(tree, &before);
         }

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use super::DiskEngine;
-use super::base::{Changes, Compacted, Compaction, Figures, RUNS_BEHIND};
+use super::base::{Changes, Compacted, Compaction, Figures};
 use super::cache::RecordCache;
 use super::errors::is_full;
 use super::marks::Marks;
 use super::ranges::Loaded;
+use super::throttle::{RUNS_THROTTLED, Throttle};
 use super::waste::Pace;
 use super::wire::Meta;
 use crate::engine::{Engine, EngineError};
@@ -39,8 +40,6 @@ pub(super) struct Busy {
 pub(super) struct Wanted {
     pub(super) flush: bool,
     pub(super) compaction: bool,
-    /// Compaction has fallen behind, and the engine has not been at rest since.
-    pub(super) is_urgent: bool,
     pub(super) reopening: Reopening,
     /// Tombstones are purged as soon as this index is durable.
     pub(super) purge_from: Option<u64>,
@@ -65,6 +64,7 @@ pub(super) struct Clock {
     looked_up_to: u64,
     /// The count of tombstones passed by visits, as of the last purge.
     passed_at_purge: u64,
+    pub(super) throttle: Throttle,
 }
 
 /// All tables are merged, which drops their tombstones, when visits have passed this many for each
@@ -138,7 +138,9 @@ impl DiskEngine {
             drop((step, base));
             drop(done.send((Outcome::Compacted(compacted), Some(figures))));
         });
-        work.is_urgent = self.wanted.is_urgent;
+        // A step keeps the priority with which it began. On a busy host, a large step at low
+        // priority takes so long that it throttles the writes that continue meanwhile.
+        work.is_urgent = !is_quiet || self.figures.runs >= RUNS_THROTTLED;
         work
     }
 
@@ -156,10 +158,7 @@ impl DiskEngine {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
         self.wanted.compaction |= self.clock.quiet.is_multiple_of(QUIET);
-        // Compaction stays urgent until the engine is at rest, even if it has caught up. A step
-        // keeps the priority with which it began, so one that starts at low priority and starves
-        // could hold up flushes.
-        self.wanted.is_urgent &= self.clock.quiet < QUIET || self.figures.runs >= RUNS_BEHIND;
+        self.clock.throttle.on_second();
         let stats = self.stats();
         let passed = stats.passed_records.saturating_sub(self.clock.passed_at_purge);
         if passed > PASSED_PER_RECORD * (stats.records + PURGE_RECORDS) {
@@ -239,6 +238,7 @@ impl DiskEngine {
         self.durable = self.flushing_applied;
         self.epoch += 1;
         self.flushes += 1;
+        self.clock.throttle.on_flushed();
         self.wanted.compaction = true;
     }
 
@@ -275,7 +275,7 @@ impl DiskEngine {
         if self.space.waits {
             return None;
         }
-        if !self.busy.flush && !self.in_batch && self.figures.runs < self.base.runs_max() {
+        if !self.busy.flush && !self.in_batch && self.clock.throttle.may_flush(self.figures.runs) {
             let has_grown = self.has_grown();
             if self.resident.flushing.is_none()
                 && (has_grown || self.wanted.flush)
@@ -297,7 +297,6 @@ impl DiskEngine {
         while let Ok((outcome, figures)) = self.outcomes.1.try_recv() {
             if let Some(figures) = figures {
                 self.figures = figures;
-                self.wanted.is_urgent |= figures.runs >= RUNS_BEHIND;
             }
             match outcome {
                 Outcome::Loaded(loaded) => self.resident.ranges.end_load(loaded?),

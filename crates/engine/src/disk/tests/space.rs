@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::super::base::RUNS_MAX;
+use super::super::throttle::RUNS_THROTTLED;
 use super::*;
 
 /// An engine that finds the disk full for work of `kind`, until the list is cleared.
@@ -22,7 +22,7 @@ fn a_compaction_that_found_no_space_is_tried_again_and_flushes_go_on_behind_it()
         assert!(engine.applied() < 1_000, "nothing is held up");
         engine.background_mut().unwrap().checkpoint();
     }
-    assert!(engine.stats().runs >= RUNS_MAX && engine.stats().disk_full);
+    assert!(engine.stats().runs >= RUNS_THROTTLED && engine.stats().disk_full);
     engine.base.no_space_for.lock().unwrap().clear();
     engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::base::{RUNS_BEHIND, RUNS_MAX};
+use super::super::throttle::{RUNS_MAX, RUNS_THROTTLED};
 use super::*;
 
 /// fjall-rs/fjall#288, #257: with flushes ahead of compaction, the number of sorted runs is
@@ -23,7 +23,7 @@ fn flushes_wait_for_compaction_and_compaction_for_nobody() {
             }
             engine.background_mut().unwrap().settle().unwrap();
         }
-        assert!(engine.stats().runs <= RUNS_MAX);
+        assert!(engine.stats().runs <= RUNS_THROTTLED);
         if !engine.background().unwrap().has_space() {
             waited += 1;
             for work in compactions.drain(..) {
@@ -67,30 +67,56 @@ fn compact_all(engine: &mut dyn Engine, first: Option<Work>) -> Vec<bool> {
 }
 
 #[test]
-fn compaction_is_urgent_from_when_it_falls_behind_until_the_engine_is_at_rest() {
+fn compaction_has_a_low_priority_only_while_the_engine_is_at_rest() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { flush_bytes: 1024, ..SMALL });
-    let keep_up = |engine: &mut dyn Engine, is_urgent: bool| {
-        for _ in 0..2 * RUNS_MAX {
-            let due = flush_once(engine);
-            let steps = compact_all(engine, due);
-            assert!(!steps.is_empty() && !steps.contains(&!is_urgent), "{steps:?}");
-            engine.background_mut().unwrap().tidy(u64::MAX);
-        }
-    };
-    keep_up(&mut *engine, false);
-
-    let starved = flush_once(&mut *engine);
-    while engine.stats().runs < RUNS_BEHIND {
-        assert!(flush_once(&mut *engine).is_none());
+    for _ in 0..RUNS_THROTTLED {
+        let due = flush_once(&mut *engine);
+        let steps = compact_all(&mut *engine, due);
+        assert!(!steps.is_empty() && !steps.contains(&false), "{steps:?}");
+        engine.background_mut().unwrap().tidy(u64::MAX);
     }
-    assert!(compact_all(&mut *engine, starved).starts_with(&[false, true]));
-    keep_up(&mut *engine, true);
-
     for _ in 0..10 {
         engine.background_mut().unwrap().tidy(u64::MAX);
     }
-    keep_up(&mut *engine, false);
+    let due = engine.background_mut().unwrap().take_work();
+    assert!(compact_all(&mut *engine, due).starts_with(&[false]));
+}
+
+#[test]
+fn writes_proceed_every_second_during_a_compaction_step_of_four_minutes() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = fresh(dir.path(), DiskOptions { flush_bytes: 16 * 1024, ..SMALL });
+    let mut unfinished = Vec::new();
+    let mut write_for_a_second = |engine: &mut dyn Engine| {
+        let before = engine.applied();
+        engine.background_mut().unwrap().tidy(u64::MAX);
+        loop {
+            while let Some(work) = engine.background_mut().unwrap().take_work() {
+                match work.kind {
+                    WorkKind::Flush => work.run(),
+                    WorkKind::Compact => unfinished.push(work),
+                }
+                engine.background_mut().unwrap().settle().unwrap();
+            }
+            if !engine.background().unwrap().has_space() {
+                return engine.applied() - before;
+            }
+            let index = engine.applied() + 1;
+            engine.put(&index.to_le_bytes(), Bytes::from(vec![1; 500])).unwrap();
+            engine.write(index).unwrap();
+        }
+    };
+    for second in 0..240 {
+        assert!(write_for_a_second(&mut *engine) > 0, "no write in second {second}");
+    }
+    for _ in 0..120 {
+        write_for_a_second(&mut *engine);
+    }
+    assert_eq!((engine.stats().runs, write_for_a_second(&mut *engine)), (RUNS_MAX, 0));
+
+    compact_all(&mut *engine, unfinished.pop());
+    assert!(engine.background().unwrap().has_space());
 }
 
 /// The tree holds the lock of its own lookups while it writes its manifest, for five syncs.
