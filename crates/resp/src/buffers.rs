@@ -127,13 +127,13 @@ impl Buffers {
         }
     }
 
-    /// Records the size of the submitted command with sequence number `number`. If `is_routed`, the
-    /// size counts twice, because the shard router keeps a copy.
+    /// Records the size of the submitted command with sequence number `number`. `copies` returns how
+    /// many copies of the command the node holds.
     #[inline]
-    pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, is_routed: bool) {
+    pub(crate) fn on_submit(&mut self, number: u64, bytes: usize, copies: impl FnOnce() -> usize) {
         self.open_group += bytes + COMMAND_OVERHEAD_BYTES;
         if self.open_group >= GROUP_BYTES {
-            self.copies = 1 + usize::from(is_routed);
+            self.copies = copies();
             self.submitted += self.open_group;
             self.groups.push_back((number, std::mem::take(&mut self.open_group)));
             self.update();

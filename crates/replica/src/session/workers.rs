@@ -17,8 +17,8 @@
 //!
 //! A paused session holds the failed commands and all later commands in their original order.
 //!
-//! A copy exists only while its command is unanswered. The connection is charged for such commands,
-//! so the buffer pool also bounds the copies.
+//! A copy exists only while its command is unanswered, and the connection charges the copy to the
+//! buffer pool. The copies therefore need no limit of their own.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

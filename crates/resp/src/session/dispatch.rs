@@ -260,8 +260,11 @@ impl Session {
     /// the node responds to that request.
     #[inline]
     pub(crate) fn charge_request(&mut self, bytes: usize) {
-        let is_routed = self.server.is_sharded.get();
-        self.replies.buffers.on_submit(self.replies.asked + 1, bytes, is_routed);
+        // The shard router keeps a copy for retries, and so does the session of a queue worker.
+        let copies = || {
+            1 + usize::from(self.server.is_sharded.get()) + usize::from(self.node.is_for_worker())
+        };
+        self.replies.buffers.on_submit(self.replies.asked + 1, bytes, copies);
     }
 
     /// Submits a data command to the node.

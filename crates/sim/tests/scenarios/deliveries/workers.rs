@@ -106,8 +106,8 @@ fn a_job_sees_no_error_and_no_reordering_in_an_outage_of_up_to_25_seconds() {
 }
 
 #[test]
-fn a_long_pipeline_with_a_large_result_waits_out_an_outage() {
-    const INCREMENTS: i64 = 1000;
+fn a_pipeline_of_megabytes_waits_out_an_outage() {
+    const ROUNDS: i64 = 1000;
     for is_on_leader in [true, false] {
         let mut sim = Sim::new(4, 3);
         let leader = sim.leader().unwrap();
@@ -119,11 +119,11 @@ fn a_long_pipeline_with_a_large_result_waits_out_an_outage() {
             let mut connection = Connection::open(&env, &addr).await;
             assert!(matches!(connection.ask(&["BLPOP", "q", "0"]).await, Some(Frame::Array(_))));
             env.clock.sleep(2 * SECOND).await;
-            for _ in 0..INCREMENTS {
+            for _ in 0..ROUNDS {
                 connection.send(&["INCR", "counter"]).await;
+                connection.send(&["SET", "result", &"x".repeat(2000)]).await;
             }
-            connection.send(&["SET", "result", &"x".repeat(1_500_000)]).await;
-            for _ in 0..=INCREMENTS {
+            for _ in 0..2 * ROUNDS {
                 let reply = connection.hear().await;
                 received.borrow_mut().push(reply);
             }
@@ -132,7 +132,7 @@ fn a_long_pipeline_with_a_large_result_waits_out_an_outage() {
         cut_off(&sim, node);
         sim.run_for(12 * SECOND);
         sim.world.wire().heal_all();
-        let expected = Vec::from_iter((1..=INCREMENTS).map(Frame::Int).chain([ok()]).map(Some));
+        let expected = Vec::from_iter((1..=ROUNDS).flat_map(|n| [Some(Frame::Int(n)), Some(ok())]));
         sim.until("all commands have a reply", |_| replies.borrow().len() == expected.len());
         let replies = replies.take();
         assert_eq!(replies.iter().zip(&expected).find(|(reply, wanted)| reply != wanted), None);
