@@ -28,6 +28,7 @@ use self::turns::Turns;
 use self::window::Window;
 use crate::local::Local;
 use crate::replica::Replica;
+use crate::rights::has_moved;
 use crate::session::Pipeline;
 
 /// A turn admits a session's writes until their cost reaches this amount.
@@ -134,6 +135,9 @@ impl Replica {
             let before = self.admission.window.admitted();
             if entry_end.take_if(|end| before >= *end).is_some() {
                 self.writes.close_only_batch();
+            }
+            if pipeline.reject_moved(|part| has_moved(self.local.catalog(), part)) {
+                self.go_on(&pipeline);
             }
             pipeline.set_credit(TURN_COST);
             self.release_writes(&pipeline);

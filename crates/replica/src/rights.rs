@@ -40,6 +40,20 @@ pub(crate) fn check_ownership(
     }
 }
 
+/// Returns whether a split that this replica has applied certainly rejects the encoded request.
+///
+/// The answer is false for a request with an idempotency key, which may have a stored reply, and
+/// for a request to a whole shard, which a replica also rejects while it lags behind the router.
+pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
+    let mut parts = Parts::bare(encoded, Vec::new());
+    let Ok(Some(part @ (Part::Command(_) | Part::Transaction { .. }))) = parts.next() else {
+        return false;
+    };
+    let scope = parts.conditions().scope.map(|full| full.scope);
+    !matches!(scope, Some(Scope::Shard { .. } | Scope::Root))
+        && check_ownership(catalog, &parts, &part).is_err()
+}
+
 /// Checks a request without a scope: its node had no router yet, or issued the request itself.
 #[inline(never)]
 fn check_without_scope(catalog: &Catalog, parts: &Parts<'_>, part: &Part) -> Result<(), Error> {

@@ -415,8 +415,11 @@ impl Pipeline {
             state.writes -= 1;
             state.release_permit(waiter, &answer);
             state.is_staging = false;
-            if matches!(answer, Ok(_) | Err(Error::Unknown { .. })) {
-                state.last_effect = state.last_effect.max(number + 1);
+            match &answer {
+                Ok(_) | Err(Error::Unknown { .. }) => {
+                    state.last_effect = state.last_effect.max(number + 1);
+                }
+                Err(error) => state.kept.has_moved_write |= error.is_moved(),
             }
             if state.pops.is_pop(number) {
                 state.pop_answered(&answer);

@@ -1,4 +1,7 @@
-//! Keeps the held commands that a cluster's first split may overtake.
+//! Hands the held commands that a split has overtaken back to the router.
+//!
+//! Those commands are rejected all at once, without a log entry. Their client receives no reply
+//! until the last of them is rejected, which would otherwise take as long as committing them.
 //!
 //! The router retries a command that a split has rejected, but has no copy of the commands that
 //! were submitted before the router started. Such a command can be held for seconds, because it
@@ -11,14 +14,18 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_api::audit::Sender;
 use quorate_api::scope::{Request, Resubmission};
-use quorate_api::{Consistency, Idempotency, OwnedCall, Transaction};
+use quorate_api::{Consistency, Error, Idempotency, OwnedCall, Transaction};
 
-use super::{CommandKind, Pipeline, Waiter};
+use super::{CommandKind, Pipeline, State, Waiter};
 use crate::entry::{Command, Part, Parts};
 
-/// The commands that one session keeps for resubmission by the router, by command number.
+/// The commands that one session keeps for resubmission by the router.
 #[derive(Debug, Default)]
-pub(super) struct Kept(BTreeMap<u64, KeptCommand>);
+pub(super) struct Kept {
+    by_number: BTreeMap<u64, KeptCommand>,
+    /// A split has rejected a write, so the held commands may be for moved keys too.
+    pub(super) has_moved_write: bool,
+}
 
 #[derive(Debug)]
 struct KeptCommand {
@@ -29,8 +36,8 @@ struct KeptCommand {
 
 impl Kept {
     fn forget_before(&mut self, number: u64) {
-        while self.0.first_key_value().is_some_and(|(first, _)| *first < number) {
-            self.0.pop_first();
+        while self.by_number.first_key_value().is_some_and(|(first, _)| *first < number) {
+            self.by_number.pop_first();
         }
     }
 }
@@ -40,23 +47,53 @@ impl Waiter {
     /// scope and so has its own copy.
     #[cold]
     pub(crate) fn keep_for_resubmission(&self, part: &[u8]) {
-        if has_scope(part) {
-            return;
+        if !has_scope(part) {
+            self.pipeline.0.borrow_mut().keep(self.number, self.kind, part.to_vec());
         }
-        let command = KeptCommand { kind: self.kind, part: part.to_vec(), sender: self.sender() };
-        let state = &mut *self.pipeline.0.borrow_mut();
-        state.kept.forget_before(state.base);
-        state.kept.0.insert(self.number, command);
+    }
+}
+
+impl State {
+    fn keep(&mut self, number: u64, kind: CommandKind, part: Vec<u8>) {
+        let command = KeptCommand { kind, part, sender: self.senders.of(number) };
+        self.kept.forget_before(self.base);
+        self.kept.by_number.insert(number, command);
     }
 }
 
 impl Pipeline {
+    /// If a split has rejected a write of this session since the last call, also rejects the held
+    /// commands for which `has_moved` returns true. Returns whether there was such a write.
+    pub(crate) fn reject_moved(&self, has_moved: impl Fn(&[u8]) -> bool) -> bool {
+        let state = &mut *self.0.borrow_mut();
+        if !std::mem::take(&mut state.kept.has_moved_write) {
+            return false;
+        }
+        for held in std::mem::take(&mut state.held) {
+            if !has_moved(&held.part) {
+                state.held.push_back(held);
+                continue;
+            }
+            let at = usize::try_from(held.number - state.base).unwrap_or(usize::MAX);
+            let slot = state.answers.get_mut(at).expect("a held command awaits its answer");
+            *slot = Some((Err(Error::moved()), None));
+            state.worker.forget(held.number);
+            if !has_scope(&held.part) {
+                state.keep(held.number, held.kind, held.part);
+            }
+        }
+        if let Some(waker) = state.waker.take() {
+            waker.wake();
+        }
+        true
+    }
+
     /// Implements [`quorate_api::scope::ScopedSession::take_resubmission`].
     pub fn take_resubmission(&self) -> Option<Resubmission> {
         let state = &mut *self.0.borrow_mut();
         let answered = state.base.checked_sub(1)?;
         state.kept.forget_before(answered);
-        let command = state.kept.0.remove(&answered)?;
+        let command = state.kept.by_number.remove(&answered)?;
         Some(command.decode().expect("this node has encoded the command"))
     }
 }
@@ -109,15 +146,16 @@ impl KeptCommand {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Waker};
+    use std::task::{Context, Poll, Waker};
 
     use quorate_api::acl::AclVersion;
     use quorate_api::scope::FullScope;
-    use quorate_api::{Error, Watch};
+    use quorate_api::{Reply, Watch};
 
     use super::*;
+    use crate::admission::demand::Demand;
     use crate::entry::{self, Conditions};
-    use crate::session::Turn;
+    use crate::session::{HeldCommand, Turn, Views};
 
     const ACL_VERSION: AclVersion = AclVersion(7);
 
@@ -150,6 +188,42 @@ mod tests {
         assert_eq!(decoded.watches, transaction.watches);
         let [call] = &decoded.calls[..] else { panic!("{decoded:?}") };
         assert_eq!((call.db, call.args.as_args().at(2)), (3, &b"v"[..]));
+    }
+
+    #[test]
+    fn after_one_rejected_write_the_held_commands_for_moved_keys_fail_at_once() {
+        let encode = |key| {
+            let mut part = Vec::new();
+            entry::put_command(&mut part, &OwnedCall::new(["DEL", key]).unwrap().as_call());
+            part
+        };
+        let has_moved = |part: &[u8]| part.ends_with(b"moved");
+        let pipeline = Pipeline::default();
+        let Turn::Go(first) = pipeline.enter(CommandKind::Staged) else { panic!("it is held") };
+        for key in ["moved", "stays", "moved"] {
+            let kind = CommandKind::Write;
+            let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has started") };
+            pipeline.hold(HeldCommand {
+                number,
+                kind,
+                part: encode(key),
+                demand: Demand::default(),
+            });
+        }
+        assert!(!pipeline.reject_moved(has_moved));
+        first.answer(Err(Error::moved()), 0);
+        assert!(pipeline.reject_moved(has_moved));
+
+        let views = Views::default();
+        let (waiter, part) = pipeline.release(false, &views).unwrap();
+        assert!(part == encode("stays") && pipeline.release(false, &views).is_none());
+        waiter.answer(Ok(Reply::Ok), 0);
+        for (is_moved, is_kept) in [(true, false), (true, true), (false, false), (true, true)] {
+            let answer = if is_moved { Err(Error::moved()) } else { Ok(Reply::Ok) };
+            let polled = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(polled, Poll::Ready(answer));
+            assert_eq!(pipeline.take_resubmission().is_some(), is_kept);
+        }
     }
 
     #[test]

@@ -192,6 +192,13 @@ impl Worker {
         self.saved.clear();
     }
 
+    /// Drops the copy of a command that has a final answer.
+    pub(super) fn forget(&mut self, number: u64) {
+        if let Some(at) = self.position(number) {
+            self.saved.remove(at);
+        }
+    }
+
     fn resume(&mut self, now: Mono) {
         self.pause = None;
         for saved in &mut self.saved {
