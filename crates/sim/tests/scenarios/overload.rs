@@ -204,14 +204,31 @@ impl EndlessLoad {
 }
 
 #[test]
-fn bulk_loads_see_no_error_during_the_first_split_and_the_next() {
+fn bulk_loads_see_no_error_during_the_first_split() {
     let sim = &mut three(1, 0, |_, config| make_log_large(config));
     limit_bandwidth(sim);
     let leader = sim.leader().unwrap();
     let loads = [leader, leader % 3 + 1].map(|node| EndlessLoad::start(sim, node));
     sim.run_for(SECOND / 2);
     assert_eq!(order(sim, "GROW 2"), ok());
+    sim.until("the next split has begun", |sim| {
+        layout(sim).map.count() > 0 && layout(sim).split.is_some()
+    });
+    loads.iter().for_each(|load| load.is_stopped.set(true));
+    loads.into_iter().for_each(|load| load.check(sim));
     sim.until("there are two shards", |sim| layout(sim).map.count() == 2);
+}
+
+#[test]
+fn bulk_loads_see_no_error_during_the_split_of_a_shard() {
+    let sim = &mut three(1, 2, |_, config| make_log_large(config));
+    limit_bandwidth(sim);
+    let leader = sim.leader().unwrap();
+    // The split starts first, because its learners cannot catch up over saturated links.
+    assert_eq!(order(sim, "GROW 3"), ok());
+    sim.until("the split is planned", |sim| layout(sim).split.is_some());
+    let loads = [leader, leader % 3 + 1].map(|node| EndlessLoad::start(sim, node));
+    sim.until("there are three shards", |sim| layout(sim).map.count() == 3);
     loads.iter().for_each(|load| load.is_stopped.set(true));
     loads.into_iter().for_each(|load| load.check(sim));
 }
